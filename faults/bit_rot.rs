@@ -14,39 +14,45 @@
 //! (0.031% of SSDs a year); CTRL (Alagappan et al., FAST 2018) for the end of a log.
 
 use host::settings::Text;
-use seed::fault::{Control, Damage, Fault};
+use seed::fault::{CorruptionSpec, Fault, FaultControl};
 
-use crate::{SelectedHosts, Shown, of_prefix, per_target};
+use crate::{CorruptionVisibility, SelectedHosts, format_of_prefix, per_target_fault};
 
 host::settings! {
     /// Whether the end of a file can be corrupted.
-    pub enum End { Spared = "spared", Hit = "hit" }
+    pub enum FileTailPolicy { Spared = "spared", Corruptible = "hit" }
 
     /// The parameters of `bit_rot`.
-    pub struct Params {
+    pub struct SectorDamageParams {
         /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
         /// The number of sectors to corrupt.
         places: u64 = "1", "1..1000";
         /// Whether the end of a file can be corrupted.
-        end: End = "spared";
+        end: FileTailPolicy = "spared";
         /// When the corruption becomes visible: at the next read, at the next boot, or after a
         /// power loss.
-        shows: Shown = "restart";
+        shows: CorruptionVisibility = "restart";
     }
 }
 
 pub const ABOUT: &str = "Corrupts durable data in `places` sectors of the host's files. The corruption becomes \
      visible when the page cache is dropped.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: SectorDamageParams) -> impl Fault {
     damage_sectors(p, false)
 }
 
 /// Returns a fault that permanently corrupts sectors or, if `unreadable`, makes reads of them fail.
-pub fn damage_sectors(p: Params, unreadable: bool) -> impl Fault {
-    let detail = format!(", {} places{}", p.places, of_prefix(&p.under));
-    let damage = Damage { unreadable, spares_end: p.end == End::Spared, shows: p.shows.when() };
-    let inject = move |c: &mut Control<'_>, host| c.damage(host, &p.under.0, p.places, damage) > 0;
-    per_target(SelectedHosts, detail, inject, |_, _| {})
+pub fn damage_sectors(p: SectorDamageParams, unreadable: bool) -> impl Fault {
+    let detail = format!(", {} places{}", p.places, format_of_prefix(&p.under));
+    let damage = CorruptionSpec {
+        unreadable,
+        spares_end: p.end == FileTailPolicy::Spared,
+        shows: p.shows.to_damage_visibility(),
+    };
+    let inject = move |c: &mut FaultControl<'_>, host| {
+        c.corrupt_files(host, &p.under.0, p.places, damage) > 0
+    };
+    per_target_fault(SelectedHosts, detail, inject, |_, _| {})
 }

@@ -12,9 +12,9 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `class_lossy`.
@@ -30,10 +30,10 @@ pub const ABOUT: &str = "Drops messages of one class between the selected hosts 
      name their classes. The store uses heartbeat, vote, append, raft, answer, hello, snapshot \
      and client.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();
     let detail = format!(", {} of `{}` lost", show_ratio(p.share), p.class.0);
-    let inject = move |c: &mut Control<'_>, (a, b)| c.drop_class(a, b, &p.class.0, p.share);
-    per_target(sides, detail, inject, |c, (a, b)| c.spare_frames(a, b))
+    let inject = move |c: &mut FaultControl<'_>, (a, b)| c.drop_class(a, b, &p.class.0, p.share);
+    per_target_fault(sides, detail, inject, |c, (a, b)| c.end_message_fault(a, b))
         .with_end_event("class_lossy")
 }

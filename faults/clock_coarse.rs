@@ -12,14 +12,14 @@
 
 use std::time::Duration;
 
-use host::unit::{nanos, show};
+use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `clock_coarse`.
-    pub struct Params {
+    pub struct ClockCoarseParams {
         /// The resolution of the clocks.
         step: Duration = "15ms", "1us..10s";
     }
@@ -28,10 +28,10 @@ host::settings! {
 pub const ABOUT: &str = "Rounds the host's clocks down to multiples of `step` for `lasts`. Its timers fire only at \
      those multiples.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", steps of {}", show(p.step));
+pub fn make_fault(p: ClockCoarseParams) -> impl Fault {
+    let detail = format!(", steps of {}", show_duration(p.step));
     let step = nanos(p.step);
-    per_target(
+    per_target_fault(
         SelectedHosts,
         detail,
         move |c, h| c.coarsen_clock(h, step),

@@ -12,27 +12,32 @@
 use host::unit::{Ratio, show_ratio};
 use seed::fault::Fault;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// Whether a clock runs fast or slow.
-    pub enum Pace { Fast = "fast", Slow = "slow" }
+    pub enum DriftDirection { Fast = "fast", Slow = "slow" }
 
     /// The parameters of `clock_drift`.
-    pub struct Params {
+    pub struct ClockDriftParams {
         /// The drift, as a fraction of the normal rate.
         by: Ratio = "0.1%", "0%..50%";
         /// Whether the clocks run fast or slow.
-        direction: Pace = "fast";
+        direction: DriftDirection = "fast";
     }
 }
 
 pub const ABOUT: &str = "The host's clocks run fast or slow by `by` for `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: ClockDriftParams) -> impl Fault {
     let detail = format!(", {} {}", show_ratio(p.by), p.direction.word());
     let ppm = i64::from(p.by.0);
-    let ppm = if p.direction == Pace::Slow { -ppm } else { ppm };
-    per_target(SelectedHosts, detail, move |c, h| c.drift_clock(h, ppm), |c, h| c.undrift_clock(h))
-        .with_end_event("clock_drift")
+    let ppm = if p.direction == DriftDirection::Slow { -ppm } else { ppm };
+    per_target_fault(
+        SelectedHosts,
+        detail,
+        move |c, h| c.drift_clock(h, ppm),
+        |c, h| c.undrift_clock(h),
+    )
+    .with_end_event("clock_drift")
 }

@@ -10,31 +10,36 @@
 
 use std::time::Duration;
 
-use host::unit::{nanos, show};
+use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The direction of a clock step.
-    pub enum Way { Forwards = "forwards", Backwards = "backwards" }
+    pub enum StepDirection { Forwards = "forwards", Backwards = "backwards" }
 
     /// The parameters of `clock_step`.
-    pub struct Params {
+    pub struct ClockStepParams {
         /// How far the wall clock jumps.
         by: Duration = "1s", "0ns..24h";
         /// The direction of the jump.
-        direction: Way = "forwards";
+        direction: StepDirection = "forwards";
     }
 }
 
 pub const ABOUT: &str = "The host's wall clock jumps by `by`, and jumps back after `lasts`. The monotonic clock is \
      unaffected.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", {} {}", show(p.by), p.direction.word());
+pub fn make_fault(p: ClockStepParams) -> impl Fault {
+    let detail = format!(", {} {}", show_duration(p.by), p.direction.word());
     let ns = i64::try_from(nanos(p.by)).unwrap_or(i64::MAX);
-    let ns = if p.direction == Way::Backwards { -ns } else { ns };
-    per_target(SelectedHosts, detail, move |c, h| c.step_clock(h, ns), |c, h| c.unstep_clock(h))
-        .with_end_event("clock_step")
+    let ns = if p.direction == StepDirection::Backwards { -ns } else { ns };
+    per_target_fault(
+        SelectedHosts,
+        detail,
+        move |c, h| c.step_clock(h, ns),
+        |c, h| c.unstep_clock(h),
+    )
+    .with_end_event("clock_step")
 }

@@ -12,14 +12,14 @@
 
 use std::time::Duration;
 
-use host::unit::{nanos, show};
-use seed::fault::{Control, Fault};
+use host::unit::{nanos, show_duration};
+use seed::fault::{Fault, FaultControl};
 
-use crate::names;
+use crate::join_host_names;
 
 host::settings! {
     /// The parameters of `clock_strobe`.
-    pub struct Params {
+    pub struct ClockStrobeParams {
         /// How far the wall clock jumps.
         by: Duration = "200ms", "1us..24h";
         /// The interval between jumps.
@@ -30,30 +30,30 @@ host::settings! {
 pub const ABOUT: &str = "For `lasts`, the host's wall clock alternately jumps forwards by `by` and back, once every \
      `period`. The monotonic clock is unaffected.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: ClockStrobeParams) -> impl Fault {
     p
 }
 
-impl Fault for Params {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+impl Fault for ClockStrobeParams {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         self.again(control, hosts, 0);
-        let by = show(self.by);
-        let period = show(self.period);
-        format!("{}, {by} every {period}", names(control, hosts))
+        let by = show_duration(self.by);
+        let period = show_duration(self.period);
+        format!("{}, {by} every {period}", join_host_names(control, hosts))
     }
 
-    fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
+    fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], number: u64) {
         let ns = i64::try_from(nanos(self.by)).unwrap_or(i64::MAX);
         for host in hosts {
             control.strobe_clock(*host, ns);
         }
-        control.again(nanos(self.period), number + 1);
+        control.schedule_follow_up(nanos(self.period), number + 1);
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
             control.unstep_clock(*host);
         }
-        control.over("clock_strobe", hosts);
+        control.emit_fault_ended("clock_strobe", hosts);
     }
 }

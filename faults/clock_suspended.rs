@@ -11,38 +11,38 @@
 //! See `clock_step` for a wall clock that the hypervisor corrects afterwards, and `suspend` for a
 //! host whose clocks count the suspended time.
 
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// Whether the process runs while the clocks are stopped.
-    pub enum Process { Stops = "stops", Runs = "runs" }
+    pub enum ProcessBehaviour { Stops = "stops", Runs = "runs" }
 
     /// The parameters of `clock_suspended`.
-    pub struct Params {
+    pub struct ClockSuspendedParams {
         /// Whether the process is paused while the clocks are stopped.
-        process: Process = "stops";
+        process: ProcessBehaviour = "stops";
     }
 }
 
 pub const ABOUT: &str = "Stops the host's clocks for `lasts`, and by default its process too. Afterwards the clocks \
      stay behind by that time.";
 
-pub fn make(p: Params) -> impl Fault {
-    let stops = p.process == Process::Stops;
+pub fn make_fault(p: ClockSuspendedParams) -> impl Fault {
+    let stops = p.process == ProcessBehaviour::Stops;
     let detail = if stops { " with its process" } else { " while its process runs" };
-    let stop = move |c: &mut Control<'_>, host| {
+    let stop = move |c: &mut FaultControl<'_>, host| {
         c.stop_clock(host);
         if stops {
             c.pause(host);
         }
     };
-    let resume = move |c: &mut Control<'_>, host| {
+    let resume = move |c: &mut FaultControl<'_>, host| {
         c.unstop_clock(host);
         if stops {
             c.resume(host);
         }
     };
-    per_target(SelectedHosts, detail, stop, resume).with_end_event("clock_suspended")
+    per_target_fault(SelectedHosts, detail, stop, resume).with_end_event("clock_suspended")
 }

@@ -12,14 +12,14 @@
 
 use std::time::Duration;
 
-use host::unit::{Ratio, nanos, show, show_ratio};
-use seed::fault::{Control, Fault};
+use host::unit::{Ratio, nanos, show_duration, show_ratio};
+use seed::fault::{Fault, FaultControl};
 
-use crate::{Direction, Others, Sides, Targets};
+use crate::{Direction, FaultTargets, LinkSides, OtherSide};
 
 host::settings! {
     /// The parameters of `connection_reset`.
-    pub struct Params {
+    pub struct ConnectionResetParams {
         /// The fraction of connections to reset.
         share: Ratio = "100%";
         /// The interval between resets. Zero means a single reset.
@@ -28,47 +28,51 @@ host::settings! {
         /// or those opened by the others.
         direction: Direction = "both";
         /// The hosts on the other side: the other nodes, the clients, or both.
-        others: Others = "nodes";
+        others: OtherSide = "nodes";
         /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1", "n2"],
         /// ["n3"]].
-        between: seed::plan::Between = "";
+        between: seed::plan::HostGroups = "";
     }
 }
 
 pub const ABOUT: &str = "Resets a fraction of the connections between the selected hosts and the others, once or \
      repeatedly for `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: ConnectionResetParams) -> impl Fault {
     p
 }
 
-impl Params {
-    fn sides(&self) -> Sides {
-        Sides { direction: self.direction, others: self.others, between: self.between.clone() }
+impl ConnectionResetParams {
+    fn sides(&self) -> LinkSides {
+        LinkSides {
+            direction: self.direction,
+            others: self.others,
+            between_groups: self.between.clone(),
+        }
     }
 }
 
-impl Fault for Params {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+impl Fault for ConnectionResetParams {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         self.again(control, hosts, 0);
         let interval = match self.every {
             Duration::ZERO => String::new(),
-            every => format!(" every {}", show(every)),
+            every => format!(" every {}", show_duration(every)),
         };
         let share = show_ratio(self.share);
         format!("{}, {share} of the connections{interval}", self.sides().describe(control, hosts))
     }
 
-    fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
-        for (from, to) in self.sides().all(control, hosts) {
+    fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], number: u64) {
+        for (from, to) in self.sides().resolve(control, hosts) {
             control.reset_connections(from, to, self.share);
         }
         if !self.every.is_zero() {
-            control.again(nanos(self.every), number + 1);
+            control.schedule_follow_up(nanos(self.every), number + 1);
         }
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
-        control.over("connection_reset", hosts);
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
+        control.emit_fault_ended("connection_reset", hosts);
     }
 }

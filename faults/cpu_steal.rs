@@ -13,14 +13,14 @@
 
 use std::time::Duration;
 
-use host::unit::{Ratio, nanos, show, show_ratio};
-use seed::fault::{Control, Fault};
+use host::unit::{Ratio, nanos, show_duration, show_ratio};
+use seed::fault::{Fault, FaultControl};
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `cpu_steal`.
-    pub struct Params {
+    pub struct CpuStealParams {
         /// The fraction of CPU time that is stolen.
         share: Ratio = "50%", "1%..95%";
         /// How long a core is stolen at a time.
@@ -31,8 +31,10 @@ host::settings! {
 pub const ABOUT: &str = "Steals a fraction of the host's CPU time, in quanta, for `lasts`. Its threads run late. Its \
      clocks, disk and links are unaffected.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", {} in quanta of {}", show_ratio(p.share), show(p.quantum));
-    let steal = move |c: &mut Control<'_>, host| c.steal_cores(host, p.share, nanos(p.quantum));
-    per_target(SelectedHosts, detail, steal, |c, h| c.return_cores(h)).with_end_event("cpu_steal")
+pub fn make_fault(p: CpuStealParams) -> impl Fault {
+    let detail = format!(", {} in quanta of {}", show_ratio(p.share), show_duration(p.quantum));
+    let steal =
+        move |c: &mut FaultControl<'_>, host| c.steal_cores(host, p.share, nanos(p.quantum));
+    per_target_fault(SelectedHosts, detail, steal, |c, h| c.return_cores(h))
+        .with_end_event("cpu_steal")
 }

@@ -10,10 +10,10 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 pub const ABOUT: &str = "Kills the process and restarts it after `lasts`. The page cache survives.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    per_target(SelectedHosts, "", |c, h| c.crash(h), |c, h| c.boot(h))
+pub fn make_fault(_: NoParams) -> impl Fault {
+    per_target_fault(SelectedHosts, "", |c, h| c.crash(h), |c, h| c.boot(h))
 }

@@ -11,14 +11,14 @@
 
 use std::time::Duration;
 
-use host::unit::{nanos, show};
-use seed::fault::{Control, Fault};
+use host::unit::{nanos, show_duration};
+use seed::fault::{Fault, FaultControl};
 
-use crate::names;
+use crate::join_host_names;
 
 host::settings! {
     /// The parameters of `crash_loop`.
-    pub struct Params {
+    pub struct CrashLoopParams {
         /// The maximum time from a start to the next crash. The minimum is half of this.
         up: Duration = "300ms", "1ms..1h";
         /// The time from a crash to the next start.
@@ -29,24 +29,24 @@ host::settings! {
 pub const ABOUT: &str = "Crashes the process repeatedly for `lasts`. It restarts `down` after each crash, and \
      crashes again after a random time of up to `up`. The page cache survives.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: CrashLoopParams) -> impl Fault {
     p
 }
 
-impl Fault for Params {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+impl Fault for CrashLoopParams {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         for (i, host) in hosts.iter().enumerate() {
             control.crash(*host);
-            control.again(nanos(self.down), (hosts.len() + i) as u64);
+            control.schedule_follow_up(nanos(self.down), (hosts.len() + i) as u64);
         }
-        let up = show(self.up);
-        let down = show(self.down);
-        format!("{}, up to {up} up and {down} down", names(control, hosts))
+        let up = show_duration(self.up);
+        let down = show_duration(self.down);
+        format!("{}, up to {up} up and {down} down", join_host_names(control, hosts))
     }
 
     /// `number` is `step * hosts.len() + host index`. Odd steps start the process, even steps crash
     /// it.
-    fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
+    fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], number: u64) {
         let count = hosts.len() as u64;
         let step = number / count;
         let host = hosts[(number % count) as usize];
@@ -58,13 +58,13 @@ impl Fault for Params {
             control.crash(host);
             nanos(self.down)
         };
-        control.again(after.max(1), number + count);
+        control.schedule_follow_up(after.max(1), number + count);
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
             control.boot(*host);
         }
-        control.over("crash_loop", hosts);
+        control.emit_fault_ended("crash_loop", hosts);
     }
 }

@@ -18,20 +18,20 @@ use crate::io_fault;
 
 host::settings! {
     /// The directory operations that can be lost.
-    pub enum Reach { Unsynced = "unsynced", Synced = "synced" }
+    pub enum LossScope { Unsynced = "unsynced", Synced = "synced" }
 
     /// The parameters of `dir_entry_lost`.
-    pub struct Params {
+    pub struct DirEntryLostParams {
         /// Whether only unsynced directory operations are lost, or fsynced ones too.
-        reach: Reach = "unsynced";
+        reach: LossScope = "unsynced";
     }
 }
 
 pub const ABOUT: &str = "The next power loss undoes the host's latest file creates, renames and unlinks. If `reach` \
      is `synced`, this includes fsynced ones.";
 
-pub fn make(p: Params) -> impl Fault {
-    let synced = p.reach == Reach::Synced;
+pub fn make_fault(p: DirEntryLostParams) -> impl Fault {
+    let synced = p.reach == LossScope::Synced;
     let detail = if synced { ", synced names too" } else { "" };
     io_fault("dir_entry_lost", detail, &Text::default(), IoFaultKind::NamesLost { synced })
 }

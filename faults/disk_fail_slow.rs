@@ -21,7 +21,7 @@ use crate::io_fault;
 
 host::settings! {
     /// The parameters of `disk_fail_slow`.
-    pub struct Params {
+    pub struct DiskFailSlowParams {
         /// The minimum slowdown factor of an episode.
         least: u64 = "10", "2..10000";
         /// The maximum slowdown factor of an episode.
@@ -36,7 +36,7 @@ host::settings! {
 pub const ABOUT: &str = "For `lasts`, the host's disk alternates between normal speed and episodes in which it is \
      many times slower.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: DiskFailSlowParams) -> impl Fault {
     let factor = (p.least.min(p.most), p.least.max(p.most));
     let slow_ns = nanos(p.episode);
     let well_ns = nanos(p.calm);

@@ -11,11 +11,11 @@
 use host::unit::{Size, show_size};
 use seed::fault::Fault;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `disk_full`.
-    pub struct Params {
+    pub struct DiskFullParams {
         /// The free space when the fault starts.
         leaves: Size = "0B";
     }
@@ -24,8 +24,13 @@ host::settings! {
 pub const ABOUT: &str = "Limits the free space on the host's disk to `leaves` for `lasts`. Writes that need more \
      fail and write nothing. Removing files frees space.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: DiskFullParams) -> impl Fault {
     let detail = format!(", {} left", show_size(p.leaves));
-    per_target(SelectedHosts, detail, move |c, h| c.fill_disk(h, p.leaves), |c, h| c.unfill_disk(h))
-        .with_end_event("disk_full")
+    per_target_fault(
+        SelectedHosts,
+        detail,
+        move |c, h| c.fill_disk(h, p.leaves),
+        |c, h| c.unfill_disk(h),
+    )
+    .with_end_event("disk_full")
 }

@@ -12,12 +12,12 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 pub const ABOUT: &str = "After `lasts`, the host loses power and restarts with its disk as it was when the fault \
      started.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    per_target(SelectedHosts, "", |c, h| c.copy_disk(h), |c, h| c.restore_disk(h))
+pub fn make_fault(_: NoParams) -> impl Fault {
+    per_target_fault(SelectedHosts, "", |c, h| c.snapshot_disk(h), |c, h| c.restore_disk(h))
         .with_end_event("disk_restored")
 }

@@ -10,11 +10,11 @@
 
 use seed::fault::Fault;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `disk_slow`.
-    pub struct Params {
+    pub struct DiskSlowParams {
         /// How many times slower the device is.
         factor: u64 = "10", "2..10000";
     }
@@ -22,8 +22,13 @@ host::settings! {
 
 pub const ABOUT: &str = "The host's device is `factor` times slower for `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: DiskSlowParams) -> impl Fault {
     let detail = format!(", {} times slower", p.factor);
-    per_target(SelectedHosts, detail, move |c, h| c.slow_disk(h, p.factor), |c, h| c.unslow_disk(h))
-        .with_end_event("disk_slow")
+    per_target_fault(
+        SelectedHosts,
+        detail,
+        move |c, h| c.slow_disk(h, p.factor),
+        |c, h| c.unslow_disk(h),
+    )
+    .with_end_event("disk_slow")
 }

@@ -10,11 +10,11 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 pub const ABOUT: &str =
     "The host's device makes no progress for `lasts`, then catches up; nothing is lost.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    per_target(SelectedHosts, "", |c, h| c.stall_disk(h), |c, h| c.unstall_disk(h))
+pub fn make_fault(_: NoParams) -> impl Fault {
+    per_target_fault(SelectedHosts, "", |c, h| c.stall_disk(h), |c, h| c.unstall_disk(h))
 }

@@ -12,11 +12,11 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 pub const ABOUT: &str =
     "The host goes down and comes back after `lasts` with an empty disk and the same name.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    per_target(SelectedHosts, "", |c, h| c.wipe_disk(h), |c, h| c.unwipe(h))
+pub fn make_fault(_: NoParams) -> impl Fault {
+    per_target_fault(SelectedHosts, "", |c, h| c.wipe_disk(h), |c, h| c.unwipe(h))
 }

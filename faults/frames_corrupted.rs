@@ -10,9 +10,9 @@
 //! disagree" (2000); `tc netem corrupt`.
 
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `frames_corrupted`.
@@ -28,10 +28,10 @@ pub const ABOUT: &str = "Corrupts a fraction of the messages between the selecte
      Each is either caught by a network checksum and treated as a lost packet, or delivered with \
      one byte changed.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();
     let detail = format!(", {} damaged", show_ratio(p.share));
-    let inject = move |c: &mut Control<'_>, (a, b)| c.damage_frames(a, b, p.share, p.caught);
-    per_target(sides, detail, inject, |c, (a, b)| c.spare_frames(a, b))
+    let inject = move |c: &mut FaultControl<'_>, (a, b)| c.damage_frames(a, b, p.share, p.caught);
+    per_target_fault(sides, detail, inject, |c, (a, b)| c.end_message_fault(a, b))
         .with_end_event("frames_corrupted")
 }

@@ -14,9 +14,9 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_ratio};
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `frames_duplicated`.
@@ -31,11 +31,11 @@ crate::link_settings! {
 pub const ABOUT: &str = "Duplicates a fraction of the datagrams, and of the newly opened streams, between the \
      selected hosts and the others for `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();
     let detail = format!(", {} twice", show_ratio(p.share));
     let inject =
-        move |c: &mut Control<'_>, (a, b)| c.duplicate_frames(a, b, p.share, nanos(p.within));
-    per_target(sides, detail, inject, |c, (a, b)| c.spare_frames(a, b))
+        move |c: &mut FaultControl<'_>, (a, b)| c.duplicate_frames(a, b, p.share, nanos(p.within));
+    per_target_fault(sides, detail, inject, |c, (a, b)| c.end_message_fault(a, b))
         .with_end_event("frames_duplicated")
 }

@@ -11,10 +11,10 @@
 
 use std::time::Duration;
 
-use host::unit::{Ratio, nanos, show, show_ratio};
-use seed::fault::{Control, Fault};
+use host::unit::{Ratio, nanos, show_duration, show_ratio};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `frames_reordered`.
@@ -29,9 +29,9 @@ crate::link_settings! {
 pub const ABOUT: &str = "Delays a fraction of the datagrams, and of whole connections, between the selected hosts \
      and the others for `lasts`, so that later ones overtake them.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", {} up to {} late", show_ratio(p.share), show(p.by));
-    let inject = move |c: &mut Control<'_>, (a, b)| c.delay_frames(a, b, p.share, nanos(p.by));
-    per_target(p.sides(), detail, inject, |c, (a, b)| c.spare_frames(a, b))
+pub fn make_fault(p: Params) -> impl Fault {
+    let detail = format!(", {} up to {} late", show_ratio(p.share), show_duration(p.by));
+    let inject = move |c: &mut FaultControl<'_>, (a, b)| c.delay_frames(a, b, p.share, nanos(p.by));
+    per_target_fault(p.sides(), detail, inject, |c, (a, b)| c.end_message_fault(a, b))
         .with_end_event("frames_reordered")
 }

@@ -13,38 +13,38 @@
 
 use std::time::Duration;
 
-use host::unit::{Ratio, show};
+use host::unit::{Ratio, show_duration};
 use seed::fault::Fault;
 use seed::workload::RetryHint;
 
-use crate::retry_storm::ClientFault;
+use crate::retry_storm::RetryHintFault;
 
 host::settings! {
     /// Which node gets the copy.
-    pub enum To { Same = "same", Other = "other" }
+    pub enum DuplicateTarget { SameNode = "same", OtherNode = "other" }
 
     /// The parameters of `ids_duplicated`.
-    pub struct Params {
+    pub struct IdsDuplicatedParams {
         /// The probability that a client is affected.
         share: Ratio = "100%";
         /// The delay between the original request and its copy.
         after: Duration = "5ms", "0ns..1min";
         /// Whether the copy goes to the same node or another.
-        to: To = "same";
+        to: DuplicateTarget = "same";
     }
 }
 
 pub const ABOUT: &str = "For `lasts`, a random fraction of the clients sends every request twice with the same \
      request ID. The copy is sent `after` the original, to the same node or another.";
 
-pub fn make(p: Params) -> impl Fault {
-    let elsewhere = p.to == To::Other;
+pub fn make_fault(p: IdsDuplicatedParams) -> impl Fault {
+    let elsewhere = p.to == DuplicateTarget::OtherNode;
     let to = if elsewhere { "to another node" } else { "to the same node" };
-    let detail = format!(", {to} after {}", show(p.after));
-    ClientFault {
-        share: p.share,
+    let timeline_detail = format!(", {to} after {}", show_duration(p.after));
+    RetryHintFault {
+        client_fraction: p.share,
         hint: RetryHint::Repeat { after: p.after, elsewhere },
-        detail,
+        timeline_detail,
         kind: "ids_duplicated",
     }
 }

@@ -24,19 +24,19 @@ use std::sync::Arc;
 
 use host::Rng;
 use host::settings::Text;
-use seed::fault::{Control, DamageVisibility, Fault, IoFaultKind};
-use seed::plan::Between;
+use seed::fault::{DamageVisibility, Fault, FaultControl, IoFaultKind};
+use seed::plan::HostGroups;
 use seed::registry::{Definition, fault};
 
 /// Declares and registers the fault modules. Each has a description (`ABOUT`) and a constructor
-/// (`make`). `cargo fmt` only finds modules inside a macro with this name and shape.
+/// (`make_fault`). `cargo fmt` only finds modules inside a macro with this name and shape.
 macro_rules! cfg_if {
     (if #[cfg(all())] { $(mod $word:ident;)* }) => {
         $(mod $word;)*
 
         /// Returns the registry entries of all built-in faults.
         pub fn words() -> Vec<Definition<Arc<dyn Fault>>> {
-            vec![$(fault(stringify!($word), $word::ABOUT, $word::make)),*]
+            vec![$(fault(stringify!($word), $word::ABOUT, $word::make_fault)),*]
         }
     };
 }
@@ -97,29 +97,29 @@ cfg_if! {
 }
 
 /// The targets of a fault: hosts, or directed links (from, to).
-trait Targets: Send + Sync + 'static {
+trait FaultTargets: Send + Sync + 'static {
     type Target: Copy;
 
     /// Returns the targets for the `selected` hosts. The result is the same at the fault's start
     /// and end.
-    fn all(&self, control: &Control<'_>, selected: &[usize]) -> Vec<Self::Target>;
+    fn resolve(&self, control: &FaultControl<'_>, selected: &[usize]) -> Vec<Self::Target>;
 
     /// Describes the targets for the timeline.
-    fn describe(&self, control: &Control<'_>, selected: &[usize]) -> String;
+    fn describe(&self, control: &FaultControl<'_>, selected: &[usize]) -> String;
 }
 
 /// Targets the selected hosts themselves.
 struct SelectedHosts;
 
-impl Targets for SelectedHosts {
+impl FaultTargets for SelectedHosts {
     type Target = usize;
 
-    fn all(&self, _: &Control<'_>, selected: &[usize]) -> Vec<usize> {
+    fn resolve(&self, _: &FaultControl<'_>, selected: &[usize]) -> Vec<usize> {
         selected.to_vec()
     }
 
-    fn describe(&self, control: &Control<'_>, selected: &[usize]) -> String {
-        names(control, selected)
+    fn describe(&self, control: &FaultControl<'_>, selected: &[usize]) -> String {
+        join_host_names(control, selected)
     }
 }
 
@@ -141,34 +141,41 @@ impl InjectResult for bool {
     }
 }
 
-type Action<At, R> = Box<dyn Fn(&mut Control<'_>, At) -> R + Send + Sync>;
+type TargetAction<At, R> = Box<dyn Fn(&mut FaultControl<'_>, At) -> R + Send + Sync>;
 
 /// A fault that applies the same action to each target and undoes it at the end. Most faults are of
 /// this type.
-struct PerTarget<P: Targets> {
+struct PerTargetFault<P: FaultTargets> {
     targets: P,
     /// The text that follows the targets in the timeline.
-    detail: String,
-    inject: Action<P::Target, bool>,
-    undo: Action<P::Target, ()>,
+    timeline_detail: String,
+    inject: TargetAction<P::Target, bool>,
+    undo: TargetAction<P::Target, ()>,
     /// The fault kind for the `fault_over` event. Set if no other event shows that the fault has
     /// ended.
     end_event_kind: Option<&'static str>,
 }
 
-fn per_target<P: Targets, R: InjectResult>(
+fn per_target_fault<P: FaultTargets, R: InjectResult>(
     targets: P,
     detail: impl Into<String>,
-    inject: impl Fn(&mut Control<'_>, P::Target) -> R + Send + Sync + 'static,
-    undo: impl Fn(&mut Control<'_>, P::Target) + Send + Sync + 'static,
-) -> PerTarget<P> {
-    let inject = Box::new(move |control: &mut Control<'_>, at| inject(control, at).was_injected());
-    PerTarget { targets, detail: detail.into(), inject, undo: Box::new(undo), end_event_kind: None }
+    inject: impl Fn(&mut FaultControl<'_>, P::Target) -> R + Send + Sync + 'static,
+    undo: impl Fn(&mut FaultControl<'_>, P::Target) + Send + Sync + 'static,
+) -> PerTargetFault<P> {
+    let inject =
+        Box::new(move |control: &mut FaultControl<'_>, at| inject(control, at).was_injected());
+    PerTargetFault {
+        targets,
+        timeline_detail: detail.into(),
+        inject,
+        undo: Box::new(undo),
+        end_event_kind: None,
+    }
 }
 
 /// Returns a fault that partitions all target links and heals them at the end.
-fn partition_links(targets: impl Targets<Target = (usize, usize)>) -> impl Fault {
-    per_target(targets, "", |c, (from, to)| c.cut(from, to), |c, (from, to)| c.heal(from, to))
+fn partition_links(targets: impl FaultTargets<Target = (usize, usize)>) -> impl Fault {
+    per_target_fault(targets, "", |c, (from, to)| c.cut(from, to), |c, (from, to)| c.heal(from, to))
 }
 
 /// Returns an I/O fault on the selected hosts' files whose names start with `under`.
@@ -177,51 +184,61 @@ fn io_fault(
     detail: impl Into<String>,
     under: &Text,
     trouble: IoFaultKind,
-) -> PerTarget<SelectedHosts> {
+) -> PerTargetFault<SelectedHosts> {
     let under = under.0.clone();
-    per_target(SelectedHosts, detail, move |c, h| c.io(h, &under, trouble), |c, h| c.no_io(h))
-        .with_end_event(kind)
+    per_target_fault(
+        SelectedHosts,
+        detail,
+        move |c, h| c.inject_io_fault(h, &under, trouble),
+        |c, h| c.clear_io_fault(h),
+    )
+    .with_end_event(kind)
 }
 
-impl<P: Targets> PerTarget<P> {
-    fn with_end_event(self, kind: &'static str) -> PerTarget<P> {
-        PerTarget { end_event_kind: Some(kind), ..self }
+impl<P: FaultTargets> PerTargetFault<P> {
+    fn with_end_event(self, kind: &'static str) -> PerTargetFault<P> {
+        PerTargetFault { end_event_kind: Some(kind), ..self }
     }
 }
 
-impl<P: Targets> Fault for PerTarget<P> {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
-        let targets = self.targets.all(control, hosts);
+impl<P: FaultTargets> Fault for PerTargetFault<P> {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
+        let targets = self.targets.resolve(control, hosts);
         let injected: Vec<bool> =
             targets.into_iter().map(|at| (self.inject)(control, at)).collect();
         if injected.iter().all(|injected| *injected) {
-            return self.targets.describe(control, hosts) + &self.detail;
+            return self.targets.describe(control, hosts) + &self.timeline_detail;
         }
         // Only hosts can be skipped, never links, so the results line up with `hosts`.
         let host_names = |was_injected: bool| {
             let host_names =
                 hosts.iter().zip(&injected).filter(|(_, injected)| **injected == was_injected);
-            names(control, &host_names.map(|(host, _)| *host).collect::<Vec<_>>())
+            join_host_names(control, &host_names.map(|(host, _)| *host).collect::<Vec<_>>())
         };
         match injected.contains(&true) {
-            true => format!("{}{}; spares {}", host_names(true), self.detail, host_names(false)),
+            true => format!(
+                "{}{}; spares {}",
+                host_names(true),
+                self.timeline_detail,
+                host_names(false)
+            ),
             false => format!("spares {}", host_names(false)),
         }
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
-        for at in self.targets.all(control, hosts) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
+        for at in self.targets.resolve(control, hosts) {
             (self.undo)(control, at);
         }
         if let Some(kind) = self.end_event_kind {
-            control.over(kind, hosts);
+            control.emit_fault_ended(kind, hosts);
         }
     }
 }
 
 /// Returns the hosts' names, separated by commas, for the timeline.
-fn names(control: &Control<'_>, hosts: &[usize]) -> String {
-    hosts.iter().map(|h| control.name(*h)).collect::<Vec<_>>().join(", ")
+fn join_host_names(control: &FaultControl<'_>, hosts: &[usize]) -> String {
+    hosts.iter().map(|h| control.host_name(*h)).collect::<Vec<_>>().join(", ")
 }
 
 /// Shuffles `hosts` using `rng`.
@@ -233,38 +250,38 @@ fn shuffle(hosts: &mut [usize], rng: &mut Rng) {
 
 host::settings! {
     /// When corruption becomes visible to reads.
-    pub enum Shown { Now = "now", Restart = "restart", PowerLoss = "power_loss" }
+    pub enum CorruptionVisibility { Now = "now", Restart = "restart", PowerLoss = "power_loss" }
     /// The direction of the affected links: both ways, out of the selected hosts, or into them.
     pub enum Direction { Both = "both", Out = "out", In = "in" }
     /// The hosts on the other side of the affected links: the other nodes, the clients, or both.
-    pub enum Others { Nodes = "nodes", Clients = "clients", All = "all" }
+    pub enum OtherSide { Nodes = "nodes", Clients = "clients", All = "all" }
 }
 
-impl Shown {
-    fn when(self) -> DamageVisibility {
+impl CorruptionVisibility {
+    fn to_damage_visibility(self) -> DamageVisibility {
         match self {
-            Shown::Now => DamageVisibility::Now,
-            Shown::Restart => DamageVisibility::Restart,
-            Shown::PowerLoss => DamageVisibility::PowerLoss,
+            CorruptionVisibility::Now => DamageVisibility::Now,
+            CorruptionVisibility::Restart => DamageVisibility::Restart,
+            CorruptionVisibility::PowerLoss => DamageVisibility::PowerLoss,
         }
     }
 }
 
 /// Returns a suffix such as ` of wal/`, or an empty string if all files are affected.
-fn of_prefix(under: &Text) -> String {
+fn format_of_prefix(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" of {}", under.0) }
 }
 
 /// Returns a suffix such as ` to wal/`, or an empty string if all files are affected.
-fn to_prefix(under: &Text) -> String {
+fn format_to_prefix(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" to {}", under.0) }
 }
 
 /// The sides of a link fault: the selected hosts and the others, or groups of the selected hosts.
-struct Sides {
+struct LinkSides {
     direction: Direction,
-    others: Others,
-    between: Between,
+    others: OtherSide,
+    between_groups: HostGroups,
 }
 
 /// Declares a link fault's parameters: its own, plus `direction`, `others` and `between`.
@@ -278,36 +295,41 @@ macro_rules! link_settings {
                 /// hosts, or those sent to them.
                 direction: crate::Direction = "both";
                 /// The hosts on the other side: the other nodes, the clients, or both.
-                others: crate::Others = "nodes";
+                others: crate::OtherSide = "nodes";
                 /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1",
                 /// "n2"], ["n3"]].
-                between: seed::plan::Between = "";
+                between: seed::plan::HostGroups = "";
             }
         }
 
         impl Params {
-            fn sides(&self) -> crate::Sides {
+            fn sides(&self) -> crate::LinkSides {
                 let between = self.between.clone();
-                crate::Sides { direction: self.direction, others: self.others, between }
+                crate::LinkSides { direction: self.direction, others: self.others, between_groups: between }
             }
         }
     };
 }
 use link_settings;
 
-impl Sides {
+impl LinkSides {
     /// Returns the affected directed links. The first `nodes` of all `hosts` are nodes, the rest
     /// clients. For each pair of groups, `Out` means from the earlier group to the later one.
-    fn links(&self, selected: &[usize], nodes: usize, hosts: usize) -> Vec<(usize, usize)> {
+    fn affected_links(
+        &self,
+        selected: &[usize],
+        nodes: usize,
+        hosts: usize,
+    ) -> Vec<(usize, usize)> {
         let others = match self.others {
-            Others::Nodes => 0..nodes,
-            Others::Clients => nodes..hosts,
-            Others::All => 0..hosts,
+            OtherSide::Nodes => 0..nodes,
+            OtherSide::Clients => nodes..hosts,
+            OtherSide::All => 0..hosts,
         };
         let others: Vec<usize> = others.filter(|h| !selected.contains(h)).collect();
-        let groups = match self.between.0.is_empty() {
+        let groups = match self.between_groups.0.is_empty() {
             true => vec![selected, &others],
-            false => self.between.groups(selected),
+            false => self.between_groups.groups(selected),
         };
         let mut links = Vec::new();
         for (i, group) in groups.iter().enumerate() {
@@ -327,20 +349,25 @@ impl Sides {
 
     /// Describes the sides for the timeline, joined by the separator for the direction: both, out
     /// or in.
-    fn describe_with(
+    fn describe_with_arrows(
         &self,
-        control: &Control<'_>,
+        control: &FaultControl<'_>,
         selected: &[usize],
         [both, out, into]: [&str; 3],
     ) -> String {
         let others = match self.others {
-            Others::Nodes => "the others",
-            Others::Clients => "the clients",
-            Others::All => "all others",
+            OtherSide::Nodes => "the others",
+            OtherSide::Clients => "the clients",
+            OtherSide::All => "all others",
         };
-        let sides = match self.between.0.is_empty() {
-            true => vec![names(control, selected), others.to_string()],
-            false => self.between.groups(selected).iter().map(|g| names(control, g)).collect(),
+        let sides = match self.between_groups.0.is_empty() {
+            true => vec![join_host_names(control, selected), others.to_string()],
+            false => self
+                .between_groups
+                .groups(selected)
+                .iter()
+                .map(|g| join_host_names(control, g))
+                .collect(),
         };
         let separator = match self.direction {
             Direction::Both => both,
@@ -351,17 +378,23 @@ impl Sides {
     }
 }
 
-impl Targets for Sides {
+impl FaultTargets for LinkSides {
     type Target = (usize, usize);
 
-    fn all(&self, control: &Control<'_>, selected: &[usize]) -> Vec<(usize, usize)> {
-        self.links(selected, control.nodes(), control.hosts())
+    fn resolve(&self, control: &FaultControl<'_>, selected: &[usize]) -> Vec<(usize, usize)> {
+        self.affected_links(selected, control.node_count(), control.host_count())
     }
 
-    fn describe(&self, control: &Control<'_>, selected: &[usize]) -> String {
-        self.describe_with(control, selected, ["<->", "->", "<-"])
+    fn describe(&self, control: &FaultControl<'_>, selected: &[usize]) -> String {
+        self.describe_with_arrows(control, selected, ["<->", "->", "<-"])
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::CorruptionVisibility as Shown;
+#[doc(hidden)]
+pub use self::OtherSide as Others;
 
 #[cfg(test)]
 mod tests {
@@ -369,12 +402,13 @@ mod tests {
 
     use seed::registry::Params;
 
-    use super::{Between, Direction::*, Others::*, Sides};
+    use super::{Direction::*, HostGroups, LinkSides, OtherSide::*};
 
     #[test]
     fn only_links_between_the_sides_are_affected() {
         let links = |direction, others, selected: &[usize]| {
-            Sides { direction, others, between: Between::default() }.links(selected, 4, 6)
+            LinkSides { direction, others, between_groups: HostGroups::default() }
+                .affected_links(selected, 4, 6)
         };
         let both = links(Both, Nodes, &[0, 1]);
         assert_eq!(both.len(), 8);
@@ -389,8 +423,8 @@ mod tests {
     #[test]
     fn only_links_between_groups_are_affected() {
         let links = |direction, groups, selected: &[usize]| {
-            let between = host::settings::Setting::parse(groups, "").unwrap();
-            Sides { direction, others: Nodes, between }.links(selected, 5, 6)
+            let between_groups = host::settings::Setting::parse(groups, "").unwrap();
+            LinkSides { direction, others: Nodes, between_groups }.affected_links(selected, 5, 6)
         };
         assert_eq!(links(Both, "n1,n3", &[0, 2]), [(0, 2), (2, 0)]);
         assert_eq!(links(Out, "n1 n2,n3", &[0, 1, 2]), [(0, 2), (1, 2)]);

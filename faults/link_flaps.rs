@@ -12,10 +12,10 @@
 
 use std::time::Duration;
 
-use host::unit::{Ratio, nanos, show, show_ratio};
-use seed::fault::{Control, Fault};
+use host::unit::{Ratio, nanos, show_duration, show_ratio};
+use seed::fault::{Fault, FaultControl};
 
-use crate::Targets;
+use crate::FaultTargets;
 
 crate::link_settings! {
     /// The parameters of `link_flaps`.
@@ -30,7 +30,7 @@ crate::link_settings! {
 pub const ABOUT: &str =
     "The links between the selected hosts and the others repeatedly go down and up for `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: Params) -> impl Fault {
     p
 }
 
@@ -43,17 +43,17 @@ impl Params {
 }
 
 impl Fault for Params {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         self.again(control, hosts, 0);
         let down = show_ratio(self.down);
-        let period = show(self.period);
+        let period = show_duration(self.period);
         format!("{}, down {down} of {period}", self.sides().describe(control, hosts))
     }
 
     /// An even `n` takes the links down, an odd `n` brings them up.
-    fn again(&self, control: &mut Control<'_>, hosts: &[usize], n: u64) {
+    fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], n: u64) {
         let going_down = n.is_multiple_of(2);
-        for (from, to) in self.sides().all(control, hosts) {
+        for (from, to) in self.sides().resolve(control, hosts) {
             if going_down {
                 control.cut(from, to);
             } else {
@@ -61,13 +61,14 @@ impl Fault for Params {
             }
         }
         let down = self.down_ns();
-        control.again(if going_down { down } else { nanos(self.period) - down }, n + 1);
+        control
+            .schedule_follow_up(if going_down { down } else { nanos(self.period) - down }, n + 1);
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
-        for (from, to) in self.sides().all(control, hosts) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
+        for (from, to) in self.sides().resolve(control, hosts) {
             control.heal(from, to);
         }
-        control.over("link_flaps", hosts);
+        control.emit_fault_ended("link_flaps", hosts);
     }
 }

@@ -12,9 +12,9 @@
 //! 2018).
 
 use host::unit::{Rate, Ratio, show_ratio};
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `link_grey`.
@@ -29,16 +29,16 @@ crate::link_settings! {
 pub const ABOUT: &str = "For `lasts`, messages between the selected hosts and the others take `factor` times as \
      long, and some are lost.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: Params) -> impl Fault {
     let detail = format!(", {} times slower, {} lost", p.factor, show_ratio(p.loss));
-    let slow = move |c: &mut Control<'_>, (a, b)| {
+    let slow = move |c: &mut FaultControl<'_>, (a, b)| {
         let adds = c.usual_latency(a, b).saturating_mul(p.factor - 1);
         c.slow_link(a, b, adds, Rate(0));
         c.lose_frames(a, b, p.loss);
     };
-    let restore = |c: &mut Control<'_>, (a, b)| {
+    let restore = |c: &mut FaultControl<'_>, (a, b)| {
         c.unslow_link(a, b);
-        c.keep_frames(a, b);
+        c.stop_losing_frames(a, b);
     };
-    per_target(p.sides(), detail, slow, restore).with_end_event("link_grey")
+    per_target_fault(p.sides(), detail, slow, restore).with_end_event("link_grey")
 }

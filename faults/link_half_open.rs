@@ -9,9 +9,9 @@
 //!
 //! Sources: RFC 1122 section 4.2.3.6 on half-open connections; conntrack table overflows.
 
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `link_half_open`.
@@ -22,8 +22,10 @@ crate::link_settings! {
 pub const ABOUT: &str = "Existing connections between the selected hosts and the others silently drop all traffic \
      for `lasts`. New connections work.";
 
-pub fn make(p: Params) -> impl Fault {
-    let forget = |c: &mut Control<'_>, (a, b)| c.forget_connections(a, b);
-    per_target(p.sides(), ", connections forgotten", forget, |c, (a, b)| c.know_connections(a, b))
-        .with_end_event("link_half_open")
+pub fn make_fault(p: Params) -> impl Fault {
+    let forget = |c: &mut FaultControl<'_>, (a, b)| c.blackhole_connections(a, b);
+    per_target_fault(p.sides(), ", connections forgotten", forget, |c, (a, b)| {
+        c.unblackhole_connections(a, b)
+    })
+    .with_end_event("link_half_open")
 }

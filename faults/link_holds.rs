@@ -11,7 +11,7 @@
 
 use seed::fault::Fault;
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `link_holds`.
@@ -22,7 +22,12 @@ crate::link_settings! {
 pub const ABOUT: &str = "Holds messages between the selected hosts and the others in the network for `lasts`, then \
      delivers them all together.";
 
-pub fn make(p: Params) -> impl Fault {
-    per_target(p.sides(), ", kept", |c, (a, b)| c.hold_link(a, b), |c, (a, b)| c.release_link(a, b))
-        .with_end_event("link_holds")
+pub fn make_fault(p: Params) -> impl Fault {
+    per_target_fault(
+        p.sides(),
+        ", kept",
+        |c, (a, b)| c.hold_link(a, b),
+        |c, (a, b)| c.release_link(a, b),
+    )
+    .with_end_event("link_holds")
 }

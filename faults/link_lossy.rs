@@ -10,9 +10,9 @@
 //! when the fault starts. Sources: `tc netem loss`, RFC 6298.
 
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `link_lossy`.
@@ -25,9 +25,9 @@ crate::link_settings! {
 pub const ABOUT: &str = "Drops a fraction of the messages between the selected hosts and the others for `lasts`. \
      Streams retransmit them, and datagrams are lost.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: Params) -> impl Fault {
     let detail = format!(", {} lost", show_ratio(p.loss));
-    let inject = move |c: &mut Control<'_>, (a, b)| c.lose_frames(a, b, p.loss);
-    per_target(p.sides(), detail, inject, |c, (a, b)| c.keep_frames(a, b))
+    let inject = move |c: &mut FaultControl<'_>, (a, b)| c.lose_frames(a, b, p.loss);
+    per_target_fault(p.sides(), detail, inject, |c, (a, b)| c.stop_losing_frames(a, b))
         .with_end_event("link_lossy")
 }

@@ -12,10 +12,10 @@
 
 use std::time::Duration;
 
-use host::unit::{Rate, nanos, show, show_rate};
-use seed::fault::{Control, Fault};
+use host::unit::{Rate, nanos, show_duration, show_rate};
+use seed::fault::{Fault, FaultControl};
 
-use crate::per_target;
+use crate::per_target_fault;
 
 crate::link_settings! {
     /// The parameters of `link_slow`.
@@ -29,13 +29,14 @@ crate::link_settings! {
 
 pub const ABOUT: &str = "Delays messages between the selected hosts and the others for `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: Params) -> impl Fault {
     let limit = match p.bandwidth {
         Rate(0) => String::new(),
         rate => format!(", at most {}", show_rate(rate)),
     };
-    let detail = format!(", {} more{limit}", show(p.adds));
-    let inject = move |c: &mut Control<'_>, (a, b)| c.slow_link(a, b, nanos(p.adds), p.bandwidth);
-    per_target(p.sides(), detail, inject, |c, (a, b)| c.unslow_link(a, b))
+    let detail = format!(", {} more{limit}", show_duration(p.adds));
+    let inject =
+        move |c: &mut FaultControl<'_>, (a, b)| c.slow_link(a, b, nanos(p.adds), p.bandwidth);
+    per_target_fault(p.sides(), detail, inject, |c, (a, b)| c.unslow_link(a, b))
         .with_end_event("link_slow")
 }

@@ -11,43 +11,43 @@
 //! Not modelled: bridges that forward traffic. Sources: Jepsen's `bridge`; Alfatafta et al.,
 //! "Toward a generic fault tolerance technique for partial network partitioning" (OSDI 2020).
 
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 use seed::registry::NoParams;
 
-use crate::{Targets, names, partition_links, shuffle};
+use crate::{FaultTargets, join_host_names, partition_links, shuffle};
 
 pub const ABOUT: &str = "Splits the unselected nodes into two halves for `lasts`. Both halves reach the selected \
      hosts, but not each other.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    partition_links(Bridge)
+pub fn make_fault(_: NoParams) -> impl Fault {
+    partition_links(BridgePartition)
 }
 
-struct Bridge;
+struct BridgePartition;
 
 /// Splits the nodes outside `bridge` into two halves. The result is the same at the fault's start
 /// and end.
-fn halves(control: &Control<'_>, bridge: &[usize]) -> (Vec<usize>, Vec<usize>) {
-    let mut rest: Vec<usize> = (0..control.nodes()).filter(|h| !bridge.contains(h)).collect();
-    shuffle(&mut rest, &mut control.choice("network_bridge"));
+fn split_into_halves(control: &FaultControl<'_>, bridge: &[usize]) -> (Vec<usize>, Vec<usize>) {
+    let mut rest: Vec<usize> = (0..control.node_count()).filter(|h| !bridge.contains(h)).collect();
+    shuffle(&mut rest, &mut control.repeatable_rng("network_bridge"));
     let mut other = rest.split_off(rest.len() / 2);
     rest.sort_unstable();
     other.sort_unstable();
     (rest, other)
 }
 
-impl Targets for Bridge {
+impl FaultTargets for BridgePartition {
     type Target = (usize, usize);
 
     /// Both directions of each link between the halves.
-    fn all(&self, control: &Control<'_>, bridge: &[usize]) -> Vec<(usize, usize)> {
-        let (one, other) = halves(control, bridge);
+    fn resolve(&self, control: &FaultControl<'_>, bridge: &[usize]) -> Vec<(usize, usize)> {
+        let (one, other) = split_into_halves(control, bridge);
         let pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
         pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect()
     }
 
-    fn describe(&self, control: &Control<'_>, bridge: &[usize]) -> String {
-        let (one, other) = halves(control, bridge);
-        [&one, bridge, &other].map(|hosts| names(control, hosts)).join(" - ")
+    fn describe(&self, control: &FaultControl<'_>, bridge: &[usize]) -> String {
+        let (one, other) = split_into_halves(control, bridge);
+        [&one, bridge, &other].map(|hosts| join_host_names(control, hosts)).join(" - ")
     }
 }

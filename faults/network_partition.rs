@@ -11,44 +11,48 @@
 //! See `link_lossy` and `link_slow` for degraded links, and `network_bridge` for two halves that
 //! share a host. The topologies follow Jepsen's partitioner and madsim's `clog`.
 
-use seed::fault::{Control, Fault};
-use seed::plan::Between;
+use seed::fault::{Fault, FaultControl};
+use seed::plan::HostGroups;
 
-use crate::{Direction, Others, Sides, Targets, partition_links};
+use crate::{Direction, FaultTargets, LinkSides, OtherSide, partition_links};
 
 host::settings! {
     /// The parameters of `network_partition`.
-    pub struct Params {
+    pub struct NetworkPartitionParams {
         /// The dropped messages: all between the two sides, those sent by the selected hosts, or
         /// those sent to them.
         direction: Direction = "both";
         /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1", "n2"],
         /// ["n3"]].
-        between: Between = "";
+        between: HostGroups = "";
     }
 }
 
 pub const ABOUT: &str = "Partitions the selected hosts from all other nodes for `lasts`. `direction` makes the \
      partition one-way.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: NetworkPartitionParams) -> impl Fault {
     partition_links(p)
 }
 
-impl Params {
-    fn sides(&self) -> Sides {
-        Sides { direction: self.direction, others: Others::Nodes, between: self.between.clone() }
+impl NetworkPartitionParams {
+    fn sides(&self) -> LinkSides {
+        LinkSides {
+            direction: self.direction,
+            others: OtherSide::Nodes,
+            between_groups: self.between.clone(),
+        }
     }
 }
 
-impl Targets for Params {
+impl FaultTargets for NetworkPartitionParams {
     type Target = (usize, usize);
 
-    fn all(&self, control: &Control<'_>, hosts: &[usize]) -> Vec<(usize, usize)> {
-        self.sides().all(control, hosts)
+    fn resolve(&self, control: &FaultControl<'_>, hosts: &[usize]) -> Vec<(usize, usize)> {
+        self.sides().resolve(control, hosts)
     }
 
-    fn describe(&self, control: &Control<'_>, hosts: &[usize]) -> String {
-        self.sides().describe_with(control, hosts, ["|", "-/->", "<-/-"])
+    fn describe(&self, control: &FaultControl<'_>, hosts: &[usize]) -> String {
+        self.sides().describe_with_arrows(control, hosts, ["|", "-/->", "<-/-"])
     }
 }

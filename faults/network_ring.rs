@@ -10,19 +10,19 @@
 //!
 //! Source: Jepsen's `majorities-ring`.
 
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 use seed::registry::NoParams;
 
-use crate::{Targets, partition_links, shuffle};
+use crate::{FaultTargets, partition_links, shuffle};
 
 pub const ABOUT: &str = "Arranges all nodes in a ring for `lasts`, in which each reaches only its neighbours. Every \
      node sees a majority, and no two see the same one.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    partition_links(Ring)
+pub fn make_fault(_: NoParams) -> impl Fault {
+    partition_links(RingPartition)
 }
 
-struct Ring;
+struct RingPartition;
 
 /// Returns the directed links between nodes that are not neighbours in `ring`.
 fn non_neighbour_links(ring: &[usize]) -> Vec<(usize, usize)> {
@@ -41,21 +41,22 @@ fn non_neighbour_links(ring: &[usize]) -> Vec<(usize, usize)> {
 }
 
 /// Returns the ring order, which is the same at the fault's start and end.
-fn ring(control: &Control<'_>) -> Vec<usize> {
-    let mut ring: Vec<usize> = (0..control.nodes()).collect();
-    shuffle(&mut ring, &mut control.choice("network_ring"));
+fn ring_order(control: &FaultControl<'_>) -> Vec<usize> {
+    let mut ring: Vec<usize> = (0..control.node_count()).collect();
+    shuffle(&mut ring, &mut control.repeatable_rng("network_ring"));
     ring
 }
 
-impl Targets for Ring {
+impl FaultTargets for RingPartition {
     type Target = (usize, usize);
 
-    fn all(&self, control: &Control<'_>, _: &[usize]) -> Vec<(usize, usize)> {
-        non_neighbour_links(&ring(control))
+    fn resolve(&self, control: &FaultControl<'_>, _: &[usize]) -> Vec<(usize, usize)> {
+        non_neighbour_links(&ring_order(control))
     }
 
-    fn describe(&self, control: &Control<'_>, _: &[usize]) -> String {
-        let names: Vec<String> = ring(control).iter().map(|h| control.name(*h)).collect();
+    fn describe(&self, control: &FaultControl<'_>, _: &[usize]) -> String {
+        let names: Vec<String> =
+            ring_order(control).iter().map(|h| control.host_name(*h)).collect();
         format!("{} - {}", names.join(" - "), names[0])
     }
 }

@@ -10,11 +10,11 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 pub const ABOUT: &str =
     "Pauses the process for `lasts`. Its connections stay open and its disk keeps working.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    per_target(SelectedHosts, "", |c, h| c.pause(h), |c, h| c.resume(h))
+pub fn make_fault(_: NoParams) -> impl Fault {
+    per_target_fault(SelectedHosts, "", |c, h| c.pause(h), |c, h| c.resume(h))
 }

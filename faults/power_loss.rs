@@ -12,11 +12,11 @@
 use seed::fault::Fault;
 use seed::registry::NoParams;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 pub const ABOUT: &str =
     "The host loses power for `lasts`. Unsynced writes are randomly lost, kept or torn.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    per_target(SelectedHosts, "", |c, h| c.power_loss(h), |c, h| c.boot(h))
+pub fn make_fault(_: NoParams) -> impl Fault {
+    per_target_fault(SelectedHosts, "", |c, h| c.power_loss(h), |c, h| c.boot(h))
 }

@@ -14,14 +14,14 @@
 
 use std::time::Duration;
 
-use host::unit::{nanos, show};
-use seed::fault::{Control, Fault};
+use host::unit::{nanos, show_duration};
+use seed::fault::{Fault, FaultControl};
 
-use crate::names;
+use crate::join_host_names;
 
 host::settings! {
     /// The parameters of `rack_power_loss`.
-    pub struct Params {
+    pub struct RackPowerLossParams {
         /// The maximum time between the first and the last host losing power.
         spread: Duration = "20ms", "0ns..1min";
         /// The maximum time that a host is without power. The minimum is half of this.
@@ -32,22 +32,22 @@ host::settings! {
 pub const ABOUT: &str = "The selected hosts lose power within `spread` of each other. Each restarts after a random \
      time of up to `back`, and at the latest after `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: RackPowerLossParams) -> impl Fault {
     p
 }
 
-impl Fault for Params {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+impl Fault for RackPowerLossParams {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         for number in 0..hosts.len() as u64 {
             let after = control.rng().between(0, nanos(self.spread));
-            control.again(after, number);
+            control.schedule_follow_up(after, number);
         }
-        format!("{} within {}", names(control, hosts), show(self.spread))
+        format!("{} within {}", join_host_names(control, hosts), show_duration(self.spread))
     }
 
     /// A `number` below `hosts.len()` cuts the power of that host. The next `hosts.len()` numbers
     /// restore it.
-    fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
+    fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], number: u64) {
         let count = hosts.len() as u64;
         let host = hosts[(number % count) as usize];
         if number >= count {
@@ -56,13 +56,13 @@ impl Fault for Params {
         control.power_loss(host);
         let max = nanos(self.back);
         let after = control.rng().between(max / 2, max);
-        control.again(after, number + count);
+        control.schedule_follow_up(after, number + count);
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
             control.boot(*host);
         }
-        control.over("rack_power_loss", hosts);
+        control.emit_fault_ended("rack_power_loss", hosts);
     }
 }

@@ -12,11 +12,11 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{io_fault, of_prefix};
+use crate::{format_of_prefix, io_fault};
 
 host::settings! {
     /// The parameters of `read_error`.
-    pub struct Params {
+    pub struct IoErrorParams {
         /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
         /// The fraction of operations that fail.
@@ -26,7 +26,7 @@ host::settings! {
 
 pub const ABOUT: &str = "Fails a fraction of the host's reads for `lasts`. No data is lost.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", {} of reads{}", show_ratio(p.share), of_prefix(&p.under));
+pub fn make_fault(p: IoErrorParams) -> impl Fault {
+    let detail = format!(", {} of reads{}", show_ratio(p.share), format_of_prefix(&p.under));
     io_fault("read_error", detail, &p.under, IoFaultKind::ReadError(p.share))
 }

@@ -12,11 +12,11 @@
 use host::unit::{Rate, show_rate};
 use seed::fault::Fault;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `reader_slow`.
-    pub struct Params {
+    pub struct ReaderSlowParams {
         /// The process's total read rate over all connections. Zero stops all reads.
         rate: Rate = "10KB/s";
     }
@@ -25,9 +25,9 @@ host::settings! {
 pub const ABOUT: &str = "The selected hosts' processes read their connections at a limited rate, or \
                          not at all, for `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: ReaderSlowParams) -> impl Fault {
     let detail = format!(" at {}", show_rate(p.rate));
-    per_target(
+    per_target_fault(
         SelectedHosts,
         detail,
         move |c, h| c.slow_reader(h, p.rate),

@@ -12,40 +12,40 @@
 
 use std::time::Duration;
 
-use host::unit::{Ratio, show};
-use seed::fault::{Control, Fault};
+use host::unit::{Ratio, show_duration};
+use seed::fault::{Fault, FaultControl};
 use seed::workload::RetryHint;
 
 /// A fault that sets a retry hint on a random fraction of the clients.
-pub struct ClientFault {
+pub struct RetryHintFault {
     /// The probability that a client is affected.
-    pub share: Ratio,
+    pub client_fraction: Ratio,
     /// The retry behaviour requested from the affected clients.
     pub hint: RetryHint,
     /// A description of the hint for the timeline.
-    pub detail: String,
+    pub timeline_detail: String,
     /// The fault's kind, as written in a scenario.
     pub kind: &'static str,
 }
 
-impl Fault for ClientFault {
-    fn begin(&self, control: &mut Control<'_>, _: &[usize]) -> String {
-        let clients = control.some_clients(self.share);
+impl Fault for RetryHintFault {
+    fn begin(&self, control: &mut FaultControl<'_>, _: &[usize]) -> String {
+        let clients = control.sample_clients(self.client_fraction);
         for client in &clients {
-            control.urge(*client, self.hint);
+            control.set_retry_hint(*client, self.hint);
         }
-        format!("{} clients{}", clients.len(), self.detail)
+        format!("{} clients{}", clients.len(), self.timeline_detail)
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
-        control.calm();
-        control.over(self.kind, hosts);
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
+        control.clear_retry_hints();
+        control.emit_fault_ended(self.kind, hosts);
     }
 }
 
 host::settings! {
     /// The parameters of `retry_storm`.
-    pub struct Params {
+    pub struct RetryStormParams {
         /// The probability that a client is affected.
         share: Ratio = "100%";
         /// How long a client waits for a response before it retries.
@@ -56,8 +56,8 @@ host::settings! {
 pub const ABOUT: &str = "For `lasts`, a random fraction of the clients waits at most `within` for a response and \
      then retries immediately.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: RetryStormParams) -> impl Fault {
     let hint = RetryHint::Hurry { within: p.within };
-    let detail = format!(", after {}", show(p.within));
-    ClientFault { share: p.share, hint, detail, kind: "retry_storm" }
+    let timeline_detail = format!(", after {}", show_duration(p.within));
+    RetryHintFault { client_fraction: p.share, hint, timeline_detail, kind: "retry_storm" }
 }

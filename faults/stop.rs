@@ -8,26 +8,26 @@
 //!
 //! To model a supervisor that kills the process after a timeout, add a `crash`.
 
-use seed::fault::{Changes, Control, Fault};
+use seed::fault::{Fault, FaultControl, NodeSettingOverrides};
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `stop`.
-    pub struct Params {
+    pub struct StopParams {
         /// Settings that apply from the restart onwards, such as "pre_vote=on heartbeat=50ms".
-        set: Changes = "";
+        set: NodeSettingOverrides = "";
     }
 }
 
 pub const ABOUT: &str = "Stops the node gracefully and restarts it after `lasts`, or as soon as it exits if that \
      takes longer.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = p.set.told();
-    let stop = move |c: &mut Control<'_>, h| {
-        c.change(h, &p.set);
+pub fn make_fault(p: StopParams) -> impl Fault {
+    let detail = p.set.timeline_suffix();
+    let stop = move |c: &mut FaultControl<'_>, h| {
+        c.override_settings(h, &p.set);
         c.stop(h);
     };
-    per_target(SelectedHosts, detail, stop, |c, h| c.boot(h))
+    per_target_fault(SelectedHosts, detail, stop, |c, h| c.boot(h))
 }

@@ -12,43 +12,46 @@
 //! connections keep working. Source: clock_gettime(2). CLOCK_BOOTTIME counts suspended time, and
 //! CLOCK_MONOTONIC, which timers use, does not.
 
-use seed::fault::{Control, Fault};
-use seed::plan::Between;
+use seed::fault::{Fault, FaultControl};
+use seed::plan::HostGroups;
 use seed::registry::NoParams;
 
-use crate::{Direction, Others, Sides, Targets, names};
+use crate::{Direction, FaultTargets, LinkSides, OtherSide, join_host_names};
 
 pub const ABOUT: &str = "Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, \
      but its clocks keep running.";
 
-pub fn make(_: NoParams) -> impl Fault {
-    Suspend
+pub fn make_fault(_: NoParams) -> impl Fault {
+    SuspendFault
 }
 
-struct Suspend;
+struct SuspendFault;
 
 /// The links in both directions between the selected hosts and all other nodes and clients.
-const ALL_LINKS: Sides =
-    Sides { direction: Direction::Both, others: Others::All, between: Between(Vec::new()) };
+const ALL_LINKS: LinkSides = LinkSides {
+    direction: Direction::Both,
+    others: OtherSide::All,
+    between_groups: HostGroups(Vec::new()),
+};
 
-impl Fault for Suspend {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
-        for (from, to) in ALL_LINKS.all(control, hosts) {
+impl Fault for SuspendFault {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
+        for (from, to) in ALL_LINKS.resolve(control, hosts) {
             control.cut(from, to);
         }
         for host in hosts {
             control.stop_timers(*host);
             control.pause(*host);
         }
-        names(control, hosts)
+        join_host_names(control, hosts)
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
             control.start_timers(*host);
             control.resume(*host);
         }
-        for (from, to) in ALL_LINKS.all(control, hosts) {
+        for (from, to) in ALL_LINKS.resolve(control, hosts) {
             control.heal(from, to);
         }
     }

@@ -18,34 +18,38 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{io_fault, of_prefix};
+use crate::{format_of_prefix, io_fault};
 
 host::settings! {
     /// The state of the dirty pages after a failed fsync.
-    pub enum After { Clean = "clean", Reverts = "reverts", Stays = "stays" }
+    pub enum PagesAfterFailure { MarkedClean = "clean", Reverted = "reverts", StayDirty = "stays" }
 
     /// The parameters of `sync_error`.
-    pub struct Params {
+    pub struct SyncErrorParams {
         /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
         /// The fraction of fsyncs that fail.
         share: Ratio = "10%";
         /// The state of the dirty pages after a failed fsync: marked clean, reverted, or
         /// permanently dirty.
-        after: After = "clean";
+        after: PagesAfterFailure = "clean";
     }
 }
 
 pub const ABOUT: &str = "Fails a fraction of the host's fsyncs for `lasts`. `after` selects what happens to the \
      unsynced data.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail =
-        format!(", {} of syncs{}, {}", show_ratio(p.share), of_prefix(&p.under), p.after.word());
+pub fn make_fault(p: SyncErrorParams) -> impl Fault {
+    let detail = format!(
+        ", {} of syncs{}, {}",
+        show_ratio(p.share),
+        format_of_prefix(&p.under),
+        p.after.word()
+    );
     let trouble = match p.after {
-        After::Clean => IoFaultKind::SyncErrorClean(p.share),
-        After::Reverts => IoFaultKind::SyncErrorReverts(p.share),
-        After::Stays => IoFaultKind::SyncErrorStays(p.share),
+        PagesAfterFailure::MarkedClean => IoFaultKind::SyncErrorClean(p.share),
+        PagesAfterFailure::Reverted => IoFaultKind::SyncErrorReverts(p.share),
+        PagesAfterFailure::StayDirty => IoFaultKind::SyncErrorStays(p.share),
     };
     io_fault("sync_error", detail, &p.under, trouble)
 }

@@ -17,11 +17,11 @@ use host::settings::Text;
 use host::unit::nanos;
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{io_fault, of_prefix};
+use crate::{format_of_prefix, io_fault};
 
 host::settings! {
     /// The parameters of `sync_lies`.
-    pub struct Params {
+    pub struct SyncLiesParams {
         /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
         /// The time from an fsync until its data is durable. Zero, the default, means when the
@@ -33,8 +33,8 @@ host::settings! {
 pub const ABOUT: &str = "The host's fsyncs succeed, but the data becomes durable only when the fault ends, or \
      `delay` after the fsync. A power loss before then can lose the data.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = of_prefix(&p.under).replacen(' ', ", ", 1);
+pub fn make_fault(p: SyncLiesParams) -> impl Fault {
+    let detail = format_of_prefix(&p.under).replacen(' ', ", ", 1);
     let delay = (!p.delay.is_zero()).then(|| nanos(p.delay));
     io_fault("sync_lies", detail, &p.under, IoFaultKind::SyncLies(delay))
 }

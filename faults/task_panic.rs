@@ -10,11 +10,11 @@
 //! aborts.
 
 use host::settings::Text;
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
 host::settings! {
     /// The parameters of `task_panic`.
-    pub struct Params {
+    pub struct TaskPanicParams {
         /// The name that the node gave the task. If empty, an existing task is chosen randomly.
         task: Text = "";
     }
@@ -23,22 +23,22 @@ host::settings! {
 pub const ABOUT: &str = "Makes the task named `task`, or a random one, panic at its next poll. If the node exits as \
      a result, it restarts after 100 ms.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: TaskPanicParams) -> impl Fault {
     p
 }
 
-impl Fault for Params {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+impl Fault for TaskPanicParams {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         let inject = |host: &usize| {
             let task = control.panic_task(*host, &self.task.0).unwrap_or("no task");
-            format!("{} {task}", control.name(*host))
+            format!("{} {task}", control.host_name(*host))
         };
         hosts.iter().map(inject).collect::<Vec<_>>().join(", ")
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
-            control.spare_tasks(*host);
+            control.cancel_task_panics(*host);
         }
     }
 }

@@ -10,13 +10,13 @@
 //! Not supported: threads of external programs, which have no names in the simulator.
 
 use host::settings::Text;
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `thread_stall`.
-    pub struct Params {
+    pub struct ThreadStallParams {
         /// The thread's name, as `state` prints it. The store has raft, wal, apply, snapshot and
         /// client.
         thread: Text = "apply";
@@ -26,9 +26,9 @@ host::settings! {
 pub const ABOUT: &str =
     "Blocks one thread of the node for `lasts`. Its other threads keep running.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: ThreadStallParams) -> impl Fault {
     let detail = format!(", thread {}", p.thread.0);
-    let stall = move |c: &mut Control<'_>, h| c.stall_thread(h, &p.thread.0);
-    per_target(SelectedHosts, detail, stall, |c, h| c.unstall_thread(h))
+    let stall = move |c: &mut FaultControl<'_>, h| c.stall_thread(h, &p.thread.0);
+    per_target_fault(SelectedHosts, detail, stall, |c, h| c.unstall_thread(h))
         .with_end_event("thread_stall")
 }

@@ -11,14 +11,14 @@
 
 use std::time::Duration;
 
-use host::unit::{nanos, show};
+use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `timers_late`.
-    pub struct Params {
+    pub struct TimersLateParams {
         /// The maximum delay of a timer.
         by: Duration = "20ms", "1us..1min";
     }
@@ -27,9 +27,14 @@ host::settings! {
 pub const ABOUT: &str =
     "For `lasts`, each timer that the host sets fires late by a random time of up to `by`.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", by up to {}", show(p.by));
+pub fn make_fault(p: TimersLateParams) -> impl Fault {
+    let detail = format!(", by up to {}", show_duration(p.by));
     let by = nanos(p.by);
-    per_target(SelectedHosts, detail, move |c, h| c.delay_timers(h, by), |c, h| c.undelay_timers(h))
-        .with_end_event("timers_late")
+    per_target_fault(
+        SelectedHosts,
+        detail,
+        move |c, h| c.delay_timers(h, by),
+        |c, h| c.undelay_timers(h),
+    )
+    .with_end_event("timers_late")
 }

@@ -10,17 +10,17 @@
 
 use std::time::Duration;
 
-use host::unit::{nanos, show};
-use seed::fault::{Changes, Control, Fault};
+use host::unit::{nanos, show_duration};
+use seed::fault::{Fault, FaultControl, NodeSettingOverrides};
 
-use crate::names;
+use crate::join_host_names;
 
 host::settings! {
     /// The parameters of `upgrade`.
-    pub struct Params {
+    pub struct UpgradeParams {
         /// Settings that apply from each node's restart onwards, such as "pre_vote=on
         /// heartbeat=50ms".
-        set: Changes = "";
+        set: NodeSettingOverrides = "";
         /// The time between stopping one host and stopping the next.
         every: Duration = "2s", "1ms..1h";
         /// The time between stopping a host and restarting it.
@@ -31,27 +31,32 @@ host::settings! {
 pub const ABOUT: &str = "Restarts all hosts, or those in `on`, one after another with new settings. To restart them \
      all together, or only one, use `stop` with `set`.";
 
-pub fn make(p: Params) -> impl Fault {
+pub fn make_fault(p: UpgradeParams) -> impl Fault {
     p
 }
 
-impl Fault for Params {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+impl Fault for UpgradeParams {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         self.again(control, hosts, 0);
-        format!("{}, one every {}{}", names(control, hosts), show(self.every), self.set.told())
+        format!(
+            "{}, one every {}{}",
+            join_host_names(control, hosts),
+            show_duration(self.every),
+            self.set.timeline_suffix()
+        )
     }
 
     /// `number / 2` is the host's index. An even `number` stops it, an odd one starts it.
-    fn again(&self, control: &mut Control<'_>, hosts: &[usize], number: u64) {
+    fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], number: u64) {
         let index = number as usize / 2;
         if number % 2 == 1 {
             return control.boot(hosts[index]);
         }
-        control.change(hosts[index], &self.set);
+        control.override_settings(hosts[index], &self.set);
         control.stop(hosts[index]);
-        control.again(nanos(self.down), number + 1);
+        control.schedule_follow_up(nanos(self.down), number + 1);
         if index + 1 < hosts.len() {
-            control.again(nanos(self.every), number + 2);
+            control.schedule_follow_up(nanos(self.every), number + 2);
         }
     }
 
@@ -59,7 +64,7 @@ impl Fault for Params {
         Some("each")
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
             control.boot(*host);
         }

@@ -10,13 +10,13 @@
 use host::unit::show_ratio;
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::read_error::Params;
-use crate::{io_fault, of_prefix};
+use crate::read_error::IoErrorParams;
+use crate::{format_of_prefix, io_fault};
 
 pub const ABOUT: &str =
     "Fails a fraction of the host's writes for `lasts`. A failed write changes nothing.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", {} of writes{}", show_ratio(p.share), of_prefix(&p.under));
+pub fn make_fault(p: IoErrorParams) -> impl Fault {
+    let detail = format!(", {} of writes{}", show_ratio(p.share), format_of_prefix(&p.under));
     io_fault("write_error", detail, &p.under, IoFaultKind::WriteError(p.share))
 }

@@ -14,24 +14,29 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{Shown, io_fault, to_prefix};
+use crate::{CorruptionVisibility, format_to_prefix, io_fault};
 
 host::settings! {
     /// The parameters of `write_lost`.
-    pub struct Params {
+    pub struct WriteLostParams {
         /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
         /// The fraction of writes that are lost.
         share: Ratio = "10%";
         /// When the loss becomes visible: after a power loss, or when the process next starts.
-        shows: Shown = "power_loss", "power_loss|restart";
+        shows: CorruptionVisibility = "power_loss", "power_loss|restart";
     }
 }
 
 pub const ABOUT: &str = "A fraction of writes never reaches the device, although every fsync succeeds. The loss \
      becomes visible when the page cache is dropped.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", {} of writes{}", show_ratio(p.share), to_prefix(&p.under));
-    io_fault("write_lost", detail, &p.under, IoFaultKind::LoseWrite(p.share, p.shows.when()))
+pub fn make_fault(p: WriteLostParams) -> impl Fault {
+    let detail = format!(", {} of writes{}", show_ratio(p.share), format_to_prefix(&p.under));
+    io_fault(
+        "write_lost",
+        detail,
+        &p.under,
+        IoFaultKind::LoseWrite(p.share, p.shows.to_damage_visibility()),
+    )
 }

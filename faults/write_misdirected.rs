@@ -14,25 +14,30 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{Shown, io_fault, to_prefix};
+use crate::{CorruptionVisibility, format_to_prefix, io_fault};
 
 host::settings! {
     /// The parameters of `write_misdirected`.
-    pub struct Params {
+    pub struct WriteMisdirectedParams {
         /// Affects only files whose names start with this prefix. Empty means all files.
         under: Text = "";
         /// The fraction of writes that are misdirected.
         share: Ratio = "5%";
         /// When the corruption becomes visible: after a power loss, or when the process next
         /// starts.
-        shows: Shown = "power_loss", "power_loss|restart";
+        shows: CorruptionVisibility = "power_loss", "power_loss|restart";
     }
 }
 
 pub const ABOUT: &str = "A fraction of writes goes to the wrong location in the host's files, although every fsync \
      succeeds. The corruption becomes visible when the page cache is dropped.";
 
-pub fn make(p: Params) -> impl Fault {
-    let detail = format!(", {} of writes{}", show_ratio(p.share), to_prefix(&p.under));
-    io_fault("write_misdirected", detail, &p.under, IoFaultKind::Misdirect(p.share, p.shows.when()))
+pub fn make_fault(p: WriteMisdirectedParams) -> impl Fault {
+    let detail = format!(", {} of writes{}", show_ratio(p.share), format_to_prefix(&p.under));
+    io_fault(
+        "write_misdirected",
+        detail,
+        &p.under,
+        IoFaultKind::Misdirect(p.share, p.shows.to_damage_visibility()),
+    )
 }

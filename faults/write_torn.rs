@@ -14,18 +14,18 @@
 //! pending writes.
 
 use host::unit::Ratio;
-use seed::fault::{Control, Fault};
+use seed::fault::{Fault, FaultControl};
 
-use crate::{SelectedHosts, per_target};
+use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The size of a device's atomic write unit.
-    pub enum Sector { Short = "512B", Long = "4KiB" }
+    pub enum SectorSize { Bytes512 = "512B", Bytes4096 = "4KiB" }
 
     /// The parameters of `write_torn`.
-    pub struct Params {
+    pub struct WriteTornParams {
         /// The sector size: the unit that the device writes atomically.
-        sector: Sector = "512B";
+        sector: SectorSize = "512B";
         /// The fraction of sectors that are not written.
         missing: Ratio = "20%";
         /// The fraction of sectors that hold garbage. Together with `missing`, at most 100%.
@@ -36,8 +36,9 @@ host::settings! {
 pub const ABOUT: &str = "The host loses power while writing. Each unsynced sector is written, missing or garbage. \
      Power returns after `lasts`.";
 
-pub fn make(p: Params) -> impl Fault {
-    let sector = if p.sector == Sector::Long { 4096 } else { 512 };
-    let tear = move |c: &mut Control<'_>, h| c.torn_power_loss(h, sector, p.missing, p.garbage);
-    per_target(SelectedHosts, format!(", sectors of {sector} B"), tear, |c, h| c.boot(h))
+pub fn make_fault(p: WriteTornParams) -> impl Fault {
+    let sector = if p.sector == SectorSize::Bytes4096 { 4096 } else { 512 };
+    let tear =
+        move |c: &mut FaultControl<'_>, h| c.torn_power_loss(h, sector, p.missing, p.garbage);
+    per_target_fault(SelectedHosts, format!(", sectors of {sector} B"), tear, |c, h| c.boot(h))
 }

@@ -15,8 +15,8 @@ fn main() {
         let dir = sim_dir.join(kind);
         println!("cargo::rerun-if-changed={}", dir.display());
         // The name of a file in a subdirectory starts with that directory: `incidents/NAME`.
-        let mut files = files(&dir);
-        files.extend(self::files(&dir.join("incidents")));
+        let mut files = list_toml_files(&dir);
+        files.extend(self::list_toml_files(&dir.join("incidents")));
         let entry = |path: &PathBuf| {
             let name = path
                 .strip_prefix(&dir)
@@ -25,7 +25,7 @@ fn main() {
             format!("    (\"{}\", include_str!({path:?})),\n", name.display())
         };
         let list: String = files.iter().map(entry).collect();
-        text += &format!("const {}: &[Builtin] = &[\n{list}];\n", kind.to_uppercase());
+        text += &format!("const {}: &[EmbeddedFile] = &[\n{list}];\n", kind.to_uppercase());
     }
     let out = env::var_os("OUT_DIR").expect("set by cargo");
     fs::write(Path::new(&out).join("files.rs"), text).expect("OUT_DIR is writable");
@@ -33,7 +33,7 @@ fn main() {
 
 /// Returns the `.toml` files in a directory, sorted. Other files, such as editor backups, are
 /// ignored.
-fn files(dir: &Path) -> Vec<PathBuf> {
+fn list_toml_files(dir: &Path) -> Vec<PathBuf> {
     let all = fs::read_dir(dir)
         .into_iter()
         .flatten()

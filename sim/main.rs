@@ -12,7 +12,7 @@ compile_error!(
      environment. To run the real node binary, use `cargo real`."
 );
 
-use kernel::registry::{Builtin, Registry};
+use kernel::registry::{EmbeddedFile, Registry};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -23,13 +23,14 @@ fn main() {
     // Outside the repository, printed commands use the path that the binary was started with, or
     // `wavetank` if it was found on `PATH`.
     let invoked_as = std::env::args().next().filter(|invoked_as| invoked_as.contains('/'));
-    let invoked_as = invoked_as.map_or("wavetank", |invoked_as| cli::quoted(&invoked_as).leak());
+    let invoked_as =
+        invoked_as.map_or("wavetank", |invoked_as| cli::shell_quote(&invoked_as).leak());
     let program = if in_repository { "" } else { invoked_as };
-    std::process::exit(cli::main(Registry { program, ..registry() }));
+    std::process::exit(cli::main(Registry { program, ..builtin_registry() }));
 }
 
 /// Returns the registry of all built-in code and files. The benchmarks use it too.
-pub fn registry() -> Registry {
+pub fn builtin_registry() -> Registry {
     Registry {
         scenarios: SCENARIOS.to_vec(),
         studies: STUDIES.to_vec(),

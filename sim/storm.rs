@@ -32,8 +32,8 @@ use std::sync::OnceLock;
 pub use client::{Client, Operation};
 
 /// The environment variable that gives a re-executed test its role: `client` or `host`.
-const ROLE: &str = "WAVETANK_ROLE";
-const HOSTS: &str = "WAVETANK_HOSTS";
+const ROLE_ENV_VAR: &str = "WAVETANK_ROLE";
+const HOSTS_ENV_VAR: &str = "WAVETANK_HOSTS";
 /// The maximum number of report lines in a failing test's panic message.
 const REPORT_LINES_MAX: usize = 40;
 
@@ -79,47 +79,47 @@ impl<E: Debug> Outcome for Result<(), E> {
 
 type ClientFn = Box<dyn Fn(Client) -> Pin<Box<dyn Future<Output = Option<String>>>>>;
 
-enum Target {
+enum StormTarget {
     Program(PathBuf),
-    Function(Box<dyn Fn()>),
+    MainFunction(Box<dyn Fn()>),
 }
 
 /// A builder for a test that runs your program under injected faults.
 pub struct Storm {
-    target: Target,
-    args: Vec<String>,
-    hosts: u64,
+    target: StormTarget,
+    program_args: Vec<String>,
+    host_count: u64,
     client: Option<ClientFn>,
     seeds: Range<u64>,
-    options: Vec<String>,
+    simulator_args: Vec<String>,
 }
 
 impl Storm {
     /// Creates a storm that tests a binary, such as `env!("CARGO_BIN_EXE_shop")`.
     pub fn new(program: impl Into<PathBuf>) -> Storm {
-        Storm::with_target(Target::Program(program.into()))
+        Storm::with_target(StormTarget::Program(program.into()))
     }
 
     /// Creates a storm that tests a `main` function, such as `shop::main`. The function takes no
     /// arguments, and should store its data under `/data`.
     pub fn of<T: 'static>(main: fn() -> T) -> Storm {
-        Storm::with_target(Target::Function(Box::new(move || drop(main()))))
+        Storm::with_target(StormTarget::MainFunction(Box::new(move || drop(main()))))
     }
 
-    fn with_target(target: Target) -> Storm {
+    fn with_target(target: StormTarget) -> Storm {
         Storm {
             target,
-            args: Vec::new(),
-            hosts: 1,
+            program_args: Vec::new(),
+            host_count: 1,
             client: None,
             seeds: 0..20,
-            options: Vec::new(),
+            simulator_args: Vec::new(),
         }
     }
 
     /// Sets the number of hosts that run the program. The default is 1.
-    pub fn hosts(self, hosts: u64) -> Storm {
-        Storm { hosts, ..self }
+    pub fn hosts(self, host_count: u64) -> Storm {
+        Storm { host_count, ..self }
     }
 
     /// Sets the program's arguments. Use the placeholders in [`Host`] for values that differ
@@ -130,7 +130,7 @@ impl Storm {
         I::Item: Into<String>,
     {
         let host = Host { id: "{id}".into(), name: "{host}".into() };
-        Storm { args: args(host).into_iter().map(Into::into).collect(), ..self }
+        Storm { program_args: args(host).into_iter().map(Into::into).collect(), ..self }
     }
 
     /// Sets the client. It runs repeatedly while faults are injected, and once more after they are
@@ -155,13 +155,13 @@ impl Storm {
 
     /// Passes an option to `wavetank storm`, as in `.option("--duration", "10s")`.
     pub fn option(mut self, name: &str, value: &str) -> Storm {
-        self.options.extend([name.to_string(), value.to_string()]);
+        self.simulator_args.extend([name.to_string(), value.to_string()]);
         self
     }
 
     /// Passes a flag without a value to `wavetank storm`, as in `.flag("--allow-stale-reads")`.
     pub fn flag(mut self, name: &str) -> Storm {
-        self.options.push(name.to_string());
+        self.simulator_args.push(name.to_string());
         self
     }
 
@@ -172,14 +172,14 @@ impl Storm {
     /// the details.
     #[track_caller]
     pub fn run(self) {
-        match std::env::var(ROLE).as_deref() {
+        match std::env::var(ROLE_ENV_VAR).as_deref() {
             Ok("client") => self.run_client(),
             Ok("host") => match self.target {
-                Target::Function(main) => {
+                StormTarget::MainFunction(main) => {
                     main();
                     std::process::exit(0)
                 }
-                Target::Program(_) => std::process::exit(127),
+                StormTarget::Program(_) => std::process::exit(127),
             },
             _ => self.run_simulator(),
         }
@@ -203,8 +203,8 @@ impl Storm {
         let exe = std::env::current_exe().expect("failed to find the test binary");
         let prefix = [
             "env",
-            &format!("{ROLE}={role}"),
-            &format!("{HOSTS}={{hosts}}"),
+            &format!("{ROLE_ENV_VAR}={role}"),
+            &format!("{HOSTS_ENV_VAR}={{hosts}}"),
             &exe.display().to_string(),
         ];
         let flags = [test, "--exact", "--nocapture", "--test-threads=1"];
@@ -213,14 +213,15 @@ impl Storm {
 
     #[track_caller]
     fn run_simulator(self) {
-        let test = test_name();
-        let args_are_valid = self.args.is_empty() || matches!(self.target, Target::Program(_));
+        let test = current_test_name();
+        let args_are_valid =
+            self.program_args.is_empty() || matches!(self.target, StormTarget::Program(_));
         assert!(
             args_are_valid,
             "`Storm::args` cannot be used with `Storm::of`; use environment variables instead"
         );
-        let mut command = Command::new(simulator());
-        command.args(["storm", "--hosts", &self.hosts.to_string()]);
+        let mut command = Command::new(simulator_binary());
+        command.args(["storm", "--hosts", &self.host_count.to_string()]);
         command.args(["--seeds", &format!("{}..{}", self.seeds.start, self.seeds.end)]);
         // Find cargo's target directory, which is marked by `CACHEDIR.TAG`.
         let exe = std::env::current_exe().unwrap_or_default();
@@ -232,16 +233,16 @@ impl Storm {
         command.arg("--save").arg(scenario_dir.join(format!("{}.toml", test.replace("::", "."))));
         if self.client.is_some() {
             let client_args: Vec<String> =
-                Storm::reexec_command("client", &test).iter().map(|arg| quoted(arg)).collect();
+                Storm::reexec_command("client", &test).iter().map(|arg| shell_quote(arg)).collect();
             command.args(["--client", &client_args.join(" ")]);
         }
-        command.args(&self.options).arg("--");
+        command.args(&self.simulator_args).arg("--");
         match &self.target {
-            Target::Program(path) => command.arg(path),
-            Target::Function(_) => command.args(Storm::reexec_command("host", &test)),
+            StormTarget::Program(path) => command.arg(path),
+            StormTarget::MainFunction(_) => command.args(Storm::reexec_command("host", &test)),
         };
         let output = command
-            .args(&self.args)
+            .args(&self.program_args)
             .stdin(Stdio::null())
             .output()
             .expect("failed to start the simulator");
@@ -266,7 +267,7 @@ impl Storm {
 
 /// Returns the name of the current test: the thread's name or, on the main thread, the test filter
 /// argument.
-fn test_name() -> String {
+fn current_test_name() -> String {
     match std::thread::current().name() {
         Some(name) if name != "main" => name.to_string(),
         _ => {
@@ -281,14 +282,14 @@ fn test_name() -> String {
 }
 
 /// Quotes an argument for a POSIX shell.
-fn quoted(arg: &str) -> String {
+fn shell_quote(arg: &str) -> String {
     format!("'{}'", arg.replace('\'', "'\\''"))
 }
 
 /// Returns the path of the simulator binary, building it first if necessary.
-fn simulator() -> &'static Path {
-    static BUILT: OnceLock<PathBuf> = OnceLock::new();
-    BUILT.get_or_init(|| {
+fn simulator_binary() -> &'static Path {
+    static BINARY_PATH: OnceLock<PathBuf> = OnceLock::new();
+    BINARY_PATH.get_or_init(|| {
         if let Some(path) = std::env::var_os("WAVETANK") {
             return path.into();
         }

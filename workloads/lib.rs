@@ -45,17 +45,21 @@ use seed::registry::Definition;
 use seed::workload::Workload;
 
 /// Returns the registry entries of all workloads of the enabled features, in alphabetical order.
-pub fn words() -> Vec<Definition<Arc<dyn Workload>>> {
+pub fn definitions() -> Vec<Definition<Arc<dyn Workload>>> {
     let subjects = [
-        generic::words(),
+        generic::definitions(),
         #[cfg(feature = "store")]
-        store::words(),
+        store::definitions(),
         #[cfg(feature = "broker")]
-        broker::words(),
+        broker::definitions(),
         #[cfg(feature = "grid")]
-        grid::words(),
+        grid::definitions(),
     ];
     let mut words: Vec<_> = subjects.into_iter().flatten().collect();
     words.sort_by_key(|workload| workload.word);
     words
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::definitions as words;

@@ -1,7 +1,7 @@
 //! Macros for declaring workloads.
 
-/// Declares the workloads of a directory and defines its `words()`. Each workload is a module with
-/// a description, `ABOUT`, and a constructor, `make`, and is named after that module. Two
+/// Declares the workloads of a directory and defines its `definitions()`. Each workload is a module with
+/// a description, `ABOUT`, and a constructor, `make_workload`, and is named after that module. Two
 /// attributes are accepted:
 ///
 /// - `#[events(A, B)]`: the event types that its clients emit on any kind of node. Triggers may
@@ -14,11 +14,11 @@ macro_rules! cfg_if {
     (if #[cfg(all())] { $($(#[$($attribute:tt)+])* mod $name:ident;)* }) => {
         $(mod $name;)*
 
-        pub(crate) fn words() -> Vec<seed::registry::Word<std::sync::Arc<dyn seed::workload::Workload>>> {
+        pub(crate) fn definitions() -> Vec<seed::registry::Definition<std::sync::Arc<dyn seed::workload::Workload>>> {
             vec![$({
-                let word = seed::registry::workload(stringify!($name), $name::ABOUT, $name::make);
-                $(let word = with_attribute!(word, $($attribute)+);)*
-                word
+                let definition = seed::registry::workload(stringify!($name), $name::ABOUT, $name::make_workload);
+                $(let definition = with_attribute!(definition, $($attribute)+);)*
+                definition
             }),*]
         }
     };
@@ -26,12 +26,12 @@ macro_rules! cfg_if {
 
 /// Applies one attribute of a `mod` line to the workload's registry entry.
 macro_rules! with_attribute {
-    ($word:ident, dated) => {
-        $word.dated()
+    ($definition:ident, dated) => {
+        $definition.dated()
     };
-    ($word:ident, events($($event:ty),+)) => {{
-        let mut word = $word;
-        word.events = &[$(<$event>::WORDS),+];
-        word
+    ($definition:ident, events($($event:ty),+)) => {{
+        let mut definition = $definition;
+        definition.events = &[$(<$event>::WORDS),+];
+        definition
     }};
 }

@@ -13,38 +13,38 @@ use seed::registry::Registry;
 use seed::run::{Options, run};
 
 use crate::bench::{
-    self, CLASS, IDLE_SCENARIO, TestScenario, effects, faults, recording_registry,
+    self, IDLE_SCENARIO, TOY_CLASS, TestScenario, effect_count, faults_toml, recording_registry,
     replay_saved_plan,
 };
 
-const RECORD: usize = 700;
+const RECORD_LEN: usize = 700;
 
 /// The state of a node's disk at boot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct BootState {
+struct DiskAtBoot {
     host: String,
     /// The names of all files except the log.
-    names: Vec<String>,
+    other_file_names: Vec<String>,
     /// The log's length. `corrupt_bytes` of these bytes differ from what was written.
-    len: u64,
+    log_len: u64,
     corrupt_bytes: u64,
     /// Whether reading the log failed.
     read_failed: bool,
     /// The log length that the previous boot had fsynced.
-    synced: u64,
+    fsynced_len: u64,
 }
 
 /// The nodes' observations: disk state at each boot, n1's failed operations, the slowest iteration
 /// and the fsynced lengths.
 #[derive(Default)]
-struct Observations {
-    boots: Vec<BootState>,
-    failed: Vec<&'static str>,
-    slowest: Duration,
-    synced: std::collections::BTreeMap<String, u64>,
+struct DiskObservations {
+    boots: Vec<DiskAtBoot>,
+    failed_operations: Vec<&'static str>,
+    slowest_iteration: Duration,
+    fsynced_len_by_host: std::collections::BTreeMap<String, u64>,
 }
 
-type SharedObservations = Arc<Mutex<Observations>>;
+type SharedObservations = Arc<Mutex<DiskObservations>>;
 
 /// Appends and fsyncs a record every 5 ms, and creates files every 20 ms. Records errors, and
 /// continues after them if `tolerates_errors`.
@@ -56,26 +56,33 @@ async fn log_writer(
     let disk = host.disk();
     let clock = host.clock();
     let me = host.name().to_string();
-    let mut names = disk.list("").await?;
-    names.retain(|name| name != "log");
+    let mut other_file_names = disk.list("").await?;
+    other_file_names.retain(|name| name != "log");
     let file = disk.open("log", OpenMode::CreateIfMissing).await?;
     let read = file.read_at(0, file.len().await?).await;
-    let synced = observations.lock().unwrap().synced.get(&me).copied().unwrap_or(0);
+    let fsynced_len =
+        observations.lock().unwrap().fsynced_len_by_host.get(&me).copied().unwrap_or(0);
     let error = read.is_err();
     let bytes = read.map(|rope| rope.to_bytes()).unwrap_or_default();
-    let expected_byte = |i: usize| (i / RECORD) as u8 | 1;
+    let expected_byte = |i: usize| (i / RECORD_LEN) as u8 | 1;
     let corrupt_bytes =
         bytes.iter().enumerate().filter(|(i, b)| **b != expected_byte(*i)).count() as u64;
-    let len = file.len().await?;
-    let boot =
-        BootState { host: me.clone(), names, len, corrupt_bytes, read_failed: error, synced };
+    let log_len = file.len().await?;
+    let boot = DiskAtBoot {
+        host: me.clone(),
+        other_file_names,
+        log_len,
+        corrupt_bytes,
+        read_failed: error,
+        fsynced_len,
+    };
     observations.lock().unwrap().boots.push(boot);
     // Drop any partial record, so that new records are aligned.
-    let whole = len / RECORD as u64 * RECORD as u64;
+    let whole = log_len / RECORD_LEN as u64 * RECORD_LEN as u64;
     let _ = file.truncate(whole).await;
     let record_failure = |what| {
         if me == "n1" {
-            observations.lock().unwrap().failed.push(what);
+            observations.lock().unwrap().failed_operations.push(what);
         }
     };
     disk.sync_dir().await?;
@@ -83,14 +90,18 @@ async fn log_writer(
         clock.sleep(Duration::from_millis(5)).await;
         let began = clock.now();
         let at = file.len().await?;
-        let record = vec![expected_byte(at as usize); RECORD];
-        let outcome = match file.append(CLASS, record.into()).await {
+        let record = vec![expected_byte(at as usize); RECORD_LEN];
+        let outcome = match file.append(TOY_CLASS, record.into()).await {
             Err(error) => Err(("append", error)),
-            Ok(_) => file.sync(CLASS).await.map_err(|error| ("sync", error)),
+            Ok(_) => file.sync(TOY_CLASS).await.map_err(|error| ("sync", error)),
         };
         match outcome {
             Ok(()) => {
-                observations.lock().unwrap().synced.insert(me.clone(), at + RECORD as u64);
+                observations
+                    .lock()
+                    .unwrap()
+                    .fsynced_len_by_host
+                    .insert(me.clone(), at + RECORD_LEN as u64);
             }
             Err((what, error)) => {
                 record_failure(what);
@@ -109,15 +120,16 @@ async fn log_writer(
             drop(disk.open(&format!("late{n}"), OpenMode::CreateIfMissing).await?);
         }
         let mut observations = observations.lock().unwrap();
-        observations.slowest = observations.slowest.max(clock.now().since(began));
+        observations.slowest_iteration =
+            observations.slowest_iteration.max(clock.now().since(began));
     }
     Ok(())
 }
 
-const TOY: TestScenario<'_> =
-    TestScenario { times: "duration = \"1s\"\nsettle = \"500ms\"", ..IDLE_SCENARIO };
+const DISK_SCENARIO: TestScenario<'_> =
+    TestScenario { durations_toml: "duration = \"1s\"\nsettle = \"500ms\"", ..IDLE_SCENARIO };
 
-fn registry(tolerates_errors: bool) -> (&'static Registry, SharedObservations) {
+fn log_writer_registry(tolerates_errors: bool) -> (&'static Registry, SharedObservations) {
     recording_registry(move |host, observations| log_writer(host, observations, tolerates_errors))
 }
 
@@ -126,13 +138,13 @@ fn run_log_writer(
     faults: &str,
     seed: u64,
     tolerates_errors: bool,
-) -> (Outcome, BootState, Observations) {
-    let (registry, observations) = registry(tolerates_errors);
-    let outcome = TOY.outcome(registry, faults, seed);
+) -> (Outcome, DiskAtBoot, DiskObservations) {
+    let (registry, observations) = log_writer_registry(tolerates_errors);
+    let outcome = DISK_SCENARIO.run_expecting_pass(registry, faults, seed);
     let observations = std::mem::take(&mut *observations.lock().unwrap());
     for other in observations.boots.iter().filter(|f| f.host != "n1") {
         assert!(
-            other.corrupt_bytes == 0 && !other.read_failed && other.len == other.synced,
+            other.corrupt_bytes == 0 && !other.read_failed && other.log_len == other.fsynced_len,
             "{other:?}"
         );
     }
@@ -140,18 +152,18 @@ fn run_log_writer(
     (outcome, last, observations)
 }
 
-fn fault(kind: &str, rest: &str) -> String {
-    bench::fault(kind, &format!("on=n1 {rest}"))
+fn n1_fault_toml(kind: &str, rest: &str) -> String {
+    bench::fault_toml(kind, &format!("on=n1 {rest}"))
 }
 
-const FORGETS: &str = "[tolerates]\nforgets = 1\n";
+const TOLERATE_ONE_DATA_LOSS: &str = "[tolerates]\nforgets = 1\n";
 /// Power is lost at 600 ms of the load, for 50 ms.
-const POWER: &str =
+const POWER_LOSS_TOML: &str =
     "[[fault]]\nkind = \"power_loss\"\non = \"n1\"\nwhen = \"600ms\"\nlasts = \"50ms\"\n";
-const CRASH: &str =
+const CRASH_TOML: &str =
     "[[fault]]\nkind = \"crash\"\non = \"n1\"\nwhen = \"600ms\"\nlasts = \"50ms\"\n";
 /// A fault that starts at 300 ms and lasts 500 ms.
-const LONG: &str = "when=300ms lasts=500ms";
+const LONG_FAULT_TIMING: &str = "when=300ms lasts=500ms";
 
 #[test]
 fn torn_write_loses_only_unsynced_sectors() {
@@ -159,133 +171,157 @@ fn torn_write_loses_only_unsynced_sectors() {
     let mut holes = 0;
     for seed in 0..30 {
         let rest = "when=601ms..605ms lasts=50ms missing=40%";
-        let (outcome, boot, _) = run_log_writer(&fault("write_torn", rest), seed, false);
-        torn += effects(&outcome, "write_torn");
+        let (outcome, boot, _) = run_log_writer(&n1_fault_toml("write_torn", rest), seed, false);
+        torn += effect_count(&outcome, "write_torn");
         holes += u64::from(boot.corrupt_bytes > 0);
-        assert!(boot.len >= boot.synced, "seed {seed}: fsynced data must survive: {boot:?}");
-        assert!(boot.corrupt_bytes <= boot.len - boot.synced, "seed {seed}: {boot:?}");
+        assert!(
+            boot.log_len >= boot.fsynced_len,
+            "seed {seed}: fsynced data must survive: {boot:?}"
+        );
+        assert!(boot.corrupt_bytes <= boot.log_len - boot.fsynced_len, "seed {seed}: {boot:?}");
     }
     assert!(torn > 3 && holes > 1, "{torn} {holes}");
 }
 
 #[test]
 fn lost_writes_appear_when_the_page_cache_is_dropped() {
-    let rest = format!("{LONG} share=30%");
-    for (shows, ends, hidden) in
-        [("restart", CRASH, false), ("power_loss", CRASH, true), ("power_loss", POWER, false)]
-    {
-        let lost = fault("write_lost", &format!("{rest} shows={shows}"));
-        let (outcome, boot, _) = run_log_writer(&format!("{FORGETS}{lost}{ends}"), 1, false);
+    let rest = format!("{LONG_FAULT_TIMING} share=30%");
+    for (shows, ends, hidden) in [
+        ("restart", CRASH_TOML, false),
+        ("power_loss", CRASH_TOML, true),
+        ("power_loss", POWER_LOSS_TOML, false),
+    ] {
+        let lost = n1_fault_toml("write_lost", &format!("{rest} shows={shows}"));
+        let (outcome, boot, _) =
+            run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{lost}{ends}"), 1, false);
         assert_eq!(boot.corrupt_bytes == 0, hidden, "{shows}: {boot:?}");
-        let lost = boot.corrupt_bytes / RECORD as u64;
-        assert_eq!(effects(&outcome, "write_lost"), lost, "whole records read as zeroes");
+        let lost = boot.corrupt_bytes / RECORD_LEN as u64;
+        assert_eq!(effect_count(&outcome, "write_lost"), lost, "whole records read as zeroes");
         assert!(hidden || (8..40).contains(&lost), "{lost} of about 60 records");
     }
 }
 
 #[test]
 fn misdirected_write_corrupts_two_locations() {
-    let rest = format!("{LONG} share=10% under=log");
-    let faults = format!("{FORGETS}{}{POWER}", fault("write_misdirected", &rest));
+    let rest = format!("{LONG_FAULT_TIMING} share=10% under=log");
+    let faults = format!(
+        "{TOLERATE_ONE_DATA_LOSS}{}{POWER_LOSS_TOML}",
+        n1_fault_toml("write_misdirected", &rest)
+    );
     let (outcome, boot, _) = run_log_writer(&faults, 1, false);
-    let hits = effects(&outcome, "write_misdirected");
-    assert!(hits >= 4 && boot.corrupt_bytes > hits / 2 * RECORD as u64 / 2, "{hits}: {boot:?}");
-    assert!(boot.len >= boot.synced);
+    let hits = effect_count(&outcome, "write_misdirected");
+    assert!(hits >= 4 && boot.corrupt_bytes > hits / 2 * RECORD_LEN as u64 / 2, "{hits}: {boot:?}");
+    assert!(boot.log_len >= boot.fsynced_len);
 }
 
 #[test]
 fn bit_rot_and_sector_errors_appear_and_stay_within_the_budget() {
     for (kind, error) in [("bit_rot", false), ("sector_error", true)] {
         let rest = "when=500ms places=3 under=log";
-        let (outcome, boot, _) = run_log_writer(&format!("{}{CRASH}", fault(kind, rest)), 1, true);
+        let (outcome, boot, _) =
+            run_log_writer(&format!("{}{CRASH_TOML}", n1_fault_toml(kind, rest)), 1, true);
         assert_eq!(boot.read_failed, error, "{kind}: {boot:?}");
         assert!(error || (boot.corrupt_bytes > 20 && boot.corrupt_bytes <= 3 * 512), "{boot:?}");
-        let counted = effects(&outcome, kind);
+        let counted = effect_count(&outcome, kind);
         assert!(if error { counted > 3 } else { counted == 3 }, "{kind}: {counted}");
         // The budget for three hosts is one. The first host is corrupted and the others are
         // skipped.
-        let all = bench::fault(kind, &format!("on=n1,n2,n3 {rest}"));
-        let crash = CRASH.replace("n1", "n1,n2,n3");
+        let all = bench::fault_toml(kind, &format!("on=n1,n2,n3 {rest}"));
+        let crash = CRASH_TOML.replace("n1", "n1,n2,n3");
         let (outcome, _, observations) = run_log_writer(&format!("{all}{crash}"), 1, true);
-        assert!(effects(&outcome, kind) >= 3);
+        assert!(effect_count(&outcome, kind) >= 3);
         let corrupted = observations.boots.iter().filter(|f| f.corrupt_bytes > 0 || f.read_failed);
         assert!(corrupted.map(|f| f.host.as_str()).all(|host| host == "n1"));
         // The damage is invisible while the pages are cached.
         let (outcome, _, observations) =
-            run_log_writer(&fault(kind, &format!("{rest} shows=power_loss")), 1, true);
-        assert_eq!((effects(&outcome, kind), observations.failed.len()), (0, 0));
+            run_log_writer(&n1_fault_toml(kind, &format!("{rest} shows=power_loss")), 1, true);
+        assert_eq!((effect_count(&outcome, kind), observations.failed_operations.len()), (0, 0));
     }
 }
 
 #[test]
 fn a_budget_is_a_number_of_hosts() {
-    let (registry, _) = registry(true);
+    let (registry, _) = log_writer_registry(true);
     for (budget, fits) in [("\"minority\"", true), ("3", true), ("4", false), ("\"most\"", false)] {
-        let problems = TOY.read(registry, &format!("[tolerates]\ndamages = {budget}\n")).err();
+        let problems =
+            DISK_SCENARIO.try_build(registry, &format!("[tolerates]\ndamages = {budget}\n")).err();
         assert_eq!(problems.is_none(), fits, "{budget}: {problems:?}");
         let text = format!("{problems:?}");
         assert!(fits || text.contains("a number of hosts from 0 to 3"), "{text}");
     }
-    assert!(TOY.read(registry, "[tolerates]\nforget = 1\n").is_err());
+    assert!(DISK_SCENARIO.try_build(registry, "[tolerates]\nforget = 1\n").is_err());
 }
 
 #[test]
 fn data_loss_faults_are_skipped_by_default() {
     for kind in ["write_lost", "write_misdirected", "sync_lies", "disk_wiped", "disk_restored"] {
-        let (outcome, boot, _) = run_log_writer(&format!("{}{POWER}", fault(kind, LONG)), 1, false);
-        assert_eq!(effects(&outcome, kind), 0, "{kind}");
-        assert!(boot.corrupt_bytes == 0 && boot.len >= boot.synced, "{kind}: {boot:?}");
+        let (outcome, boot, _) = run_log_writer(
+            &format!("{}{POWER_LOSS_TOML}", n1_fault_toml(kind, LONG_FAULT_TIMING)),
+            1,
+            false,
+        );
+        assert_eq!(effect_count(&outcome, kind), 0, "{kind}");
+        assert!(boot.corrupt_bytes == 0 && boot.log_len >= boot.fsynced_len, "{kind}: {boot:?}");
     }
 }
 
 #[test]
 fn reads_and_writes_fail_at_the_configured_rate() {
     for (kind, what) in [("read_error", "read"), ("write_error", "append")] {
-        let rest = format!("{LONG} share=50%");
-        let (outcome, _, observations) = run_log_writer(&fault(kind, &rest), 1, true);
-        let failed = observations.failed.iter().filter(|w| **w == what).count() as u64;
-        assert_eq!(observations.failed.len() as u64, failed, "{kind}: nothing else fails");
-        assert_eq!(effects(&outcome, kind), failed);
+        let rest = format!("{LONG_FAULT_TIMING} share=50%");
+        let (outcome, _, observations) = run_log_writer(&n1_fault_toml(kind, &rest), 1, true);
+        let failed = observations.failed_operations.iter().filter(|w| **w == what).count() as u64;
+        assert_eq!(
+            observations.failed_operations.len() as u64,
+            failed,
+            "{kind}: nothing else fails"
+        );
+        assert_eq!(effect_count(&outcome, kind), failed);
         let share = if what == "read" { 5..25 } else { 25..75 };
         assert!(share.contains(&failed), "{kind}: {failed}");
-        let elsewhere = run_log_writer(&fault(kind, &format!("{rest} under=wal/")), 1, true);
-        assert_eq!((effects(&elsewhere.0, kind), elsewhere.2.failed.len()), (0, 0));
+        let elsewhere =
+            run_log_writer(&n1_fault_toml(kind, &format!("{rest} under=wal/")), 1, true);
+        assert_eq!((effect_count(&elsewhere.0, kind), elsewhere.2.failed_operations.len()), (0, 0));
     }
 }
 
 #[test]
 fn node_that_exits_on_an_io_error_is_restarted() {
     let rest = "when=300ms lasts=300ms share=20%";
-    let (outcome, _, observations) = run_log_writer(&fault("write_error", rest), 1, false);
+    let (outcome, _, observations) = run_log_writer(&n1_fault_toml("write_error", rest), 1, false);
     let boots = observations.boots.iter().filter(|f| f.host == "n1").count();
-    assert_eq!(boots as u64, 1 + effects(&outcome, "write_error"));
+    assert_eq!(boots as u64, 1 + effect_count(&outcome, "write_error"));
     assert!((2..5).contains(&boots), "{boots}");
 }
 
 #[test]
 fn failed_fsync_follows_the_after_mode() {
-    let rest = format!("{LONG} share=20%");
+    let rest = format!("{LONG_FAULT_TIMING} share=20%");
     let one = |after: &str, ends: &str| {
         run_log_writer(
-            &format!("{}{ends}", fault("sync_error", &format!("{rest} after={after}"))),
+            &format!("{}{ends}", n1_fault_toml("sync_error", &format!("{rest} after={after}"))),
             1,
             true,
         )
     };
     // The node truncates the failed record and continues.
     for after in ["clean", "reverts"] {
-        let (outcome, boot, observations) = one(after, POWER);
-        assert_eq!(effects(&outcome, "sync_error"), observations.failed.len() as u64, "{after}");
+        let (outcome, boot, observations) = one(after, POWER_LOSS_TOML);
+        assert_eq!(
+            effect_count(&outcome, "sync_error"),
+            observations.failed_operations.len() as u64,
+            "{after}"
+        );
         assert!(
-            (5..40).contains(&observations.failed.len()) && boot.corrupt_bytes == 0,
+            (5..40).contains(&observations.failed_operations.len()) && boot.corrupt_bytes == 0,
             "{after}: {boot:?}"
         );
     }
-    let (_, boot, observations) = one("stays", CRASH);
+    let (_, boot, observations) = one("stays", CRASH_TOML);
     assert!(
-        observations.failed.len() > 40,
+        observations.failed_operations.len() > 40,
         "every later fsync must fail: {}",
-        observations.failed.len()
+        observations.failed_operations.len()
     );
     assert_eq!(boot.corrupt_bytes, 0);
 }
@@ -293,45 +329,48 @@ fn failed_fsync_follows_the_after_mode() {
 #[test]
 fn power_loss_exposes_a_lying_fsync() {
     let lies = |rest: &str, ends: &str, seed| {
-        let lies = fault("sync_lies", &format!("{LONG}\n{rest}"));
-        run_log_writer(&format!("{FORGETS}{lies}{ends}"), seed, false)
+        let lies = n1_fault_toml("sync_lies", &format!("{LONG_FAULT_TIMING}\n{rest}"));
+        run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{lies}{ends}"), seed, false)
     };
-    let (outcome, boot, _) = lies("", CRASH, 1);
-    assert!(boot.len >= boot.synced, "a crash must not lose data");
-    assert!(effects(&outcome, "sync_lies") > 50);
+    let (outcome, boot, _) = lies("", CRASH_TOML, 1);
+    assert!(boot.log_len >= boot.fsynced_len, "a crash must not lose data");
+    assert!(effect_count(&outcome, "sync_lies") > 50);
     let lost = (0..12).filter(|seed| {
-        let boot = lies("", POWER, *seed).1;
-        boot.len < boot.synced
+        let boot = lies("", POWER_LOSS_TOML, *seed).1;
+        boot.log_len < boot.fsynced_len
     });
     assert!(lost.count() > 4);
     // Data fsynced more than 20 ms ago is durable.
     for seed in 0..12 {
-        let boot = lies("delay=20ms", POWER, seed).1;
-        assert!(boot.len + 8 * RECORD as u64 > boot.synced, "{boot:?}");
+        let boot = lies("delay=20ms", POWER_LOSS_TOML, seed).1;
+        assert!(boot.log_len + 8 * RECORD_LEN as u64 > boot.fsynced_len, "{boot:?}");
     }
     // All data is durable once the fault has ended.
-    let later = POWER.replace("600ms", "850ms");
+    let later = POWER_LOSS_TOML.replace("600ms", "850ms");
     assert!((0..6).all(|seed| {
         let boot = lies("", &later, seed).1;
-        boot.len >= boot.synced
+        boot.log_len >= boot.fsynced_len
     }));
 }
 
 #[test]
 fn power_loss_undoes_directory_operations() {
     for (reach, max) in [("unsynced", 2), ("synced", 1_000)] {
-        let lost = fault("dir_entry_lost", &format!("{LONG} reach={reach}"));
+        let lost = n1_fault_toml("dir_entry_lost", &format!("{LONG_FAULT_TIMING} reach={reach}"));
         let mut undone = 0;
         let mut deep = 0;
         for seed in 0..10 {
-            let (outcome, boot, observations) =
-                run_log_writer(&format!("{FORGETS}{lost}{POWER}"), seed, false);
+            let (outcome, boot, observations) = run_log_writer(
+                &format!("{TOLERATE_ONE_DATA_LOSS}{lost}{POWER_LOSS_TOML}"),
+                seed,
+                false,
+            );
             let before = observations.boots.iter().filter(|f| f.host == "n1").count();
             assert_eq!(before, 2, "{boot:?}");
-            undone += effects(&outcome, "dir_entry_lost");
+            undone += effect_count(&outcome, "dir_entry_lost");
             // The node creates a file after every fourth record.
-            let synced = boot.names.iter().filter(|n| n.starts_with("name")).count();
-            let records = boot.synced / RECORD as u64;
+            let synced = boot.other_file_names.iter().filter(|n| n.starts_with("name")).count();
+            let records = boot.fsynced_len / RECORD_LEN as u64;
             deep += usize::from(synced as u64 + 2 < records / 4);
         }
         assert!(undone > 0, "{reach}");
@@ -342,33 +381,41 @@ fn power_loss_undoes_directory_operations() {
 #[test]
 fn fail_slow_disk_is_slow_intermittently() {
     let rest = "when=300ms lasts=300ms least=50 episode=40ms calm=40ms";
-    let (outcome, _, observations) = run_log_writer(&fault("disk_fail_slow", rest), 1, false);
-    let baseline = run_log_writer("", 1, false).2.slowest;
-    assert!(observations.slowest > baseline * 5, "{:?} {baseline:?}", observations.slowest);
-    let slow = effects(&outcome, "disk_fail_slow");
+    let (outcome, _, observations) =
+        run_log_writer(&n1_fault_toml("disk_fail_slow", rest), 1, false);
+    let baseline = run_log_writer("", 1, false).2.slowest_iteration;
+    assert!(
+        observations.slowest_iteration > baseline * 5,
+        "{:?} {baseline:?}",
+        observations.slowest_iteration
+    );
+    let slow = effect_count(&outcome, "disk_fail_slow");
     assert!((2..40).contains(&slow), "some jobs, not all: {slow}");
 }
 
 #[test]
 fn a_wiped_disk_is_empty_and_a_restored_one_old() {
-    let wiped = fault("disk_wiped", "when=600ms lasts=50ms");
-    let (outcome, boot, _) = run_log_writer(&format!("{FORGETS}{wiped}"), 1, false);
-    assert_eq!((boot.len, boot.names.len()), (0, 0));
-    assert!(boot.synced > 50_000 && effects(&outcome, "disk_wiped") == 1);
-    let restored = fault("disk_restored", "when=300ms lasts=300ms");
-    let (outcome, boot, _) = run_log_writer(&format!("{FORGETS}{restored}"), 1, false);
-    assert!(boot.len > 10_000 && boot.len + 20_000 < boot.synced, "{boot:?}");
-    assert_eq!((boot.corrupt_bytes, effects(&outcome, "disk_restored")), (0, 1));
+    let wiped = n1_fault_toml("disk_wiped", "when=600ms lasts=50ms");
+    let (outcome, boot, _) = run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{wiped}"), 1, false);
+    assert_eq!((boot.log_len, boot.other_file_names.len()), (0, 0));
+    assert!(boot.fsynced_len > 50_000 && effect_count(&outcome, "disk_wiped") == 1);
+    let restored = n1_fault_toml("disk_restored", "when=300ms lasts=300ms");
+    let (outcome, boot, _) =
+        run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{restored}"), 1, false);
+    assert!(boot.log_len > 10_000 && boot.log_len + 20_000 < boot.fsynced_len, "{boot:?}");
+    assert_eq!((boot.corrupt_bytes, effect_count(&outcome, "disk_restored")), (0, 1));
     // Other faults may take the host down and restart it in the meantime.
-    let both =
-        format!("{FORGETS}{wiped}{}{POWER}", fault("disk_restored", "when=590ms lasts=40ms"));
+    let both = format!(
+        "{TOLERATE_ONE_DATA_LOSS}{wiped}{}{POWER_LOSS_TOML}",
+        n1_fault_toml("disk_restored", "when=590ms lasts=40ms")
+    );
     let (_, boot, _) = run_log_writer(&both, 1, false);
-    assert!(boot.len > 10_000, "the restored disk is the later one: {boot:?}");
+    assert!(boot.log_len > 10_000, "the restored disk is the later one: {boot:?}");
 }
 
-const TOLERATED: &str = "[tolerates]\ndamages = 2\nforgets = 2\n";
+const TOLERATE_TWO_BAD_DISKS: &str = "[tolerates]\ndamages = 2\nforgets = 2\n";
 /// All disk faults together, with random parameters, for a node that tolerates errors.
-const ALL: &str = r#"
+const ALL_DISK_FAULTS: &str = r#"
 write_torn sector=512B|4KiB missing=0%..50% lasts=10ms..100ms times=1..3
 write_lost shows=restart|power_loss when=0ms..500ms lasts=10ms..400ms times=1..2
 write_misdirected shows=restart|power_loss when=0ms..500ms lasts=10ms..400ms
@@ -390,8 +437,8 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let (registry, _) = registry(true);
-        let scenario = TOY.scenario(registry, &format!("{TOLERATED}{}", faults("when=0ms..800ms", ALL)));
+        let (registry, _) = log_writer_registry(true);
+        let scenario = DISK_SCENARIO.build(registry, &format!("{TOLERATE_TWO_BAD_DISKS}{}", faults_toml("when=0ms..800ms", ALL_DISK_FAULTS)));
         let drawn = run(&scenario, registry, &Options::seed(seed)).unwrap();
         let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 13);
         prop_assert_eq!(again.digest, drawn.digest);

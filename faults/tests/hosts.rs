@@ -9,25 +9,26 @@ use seed::outcome::Outcome;
 use seed::workload::RetryHints;
 
 use crate::bench::{
-    CLASS, HintSample, Recorder, SAMPLING_SCENARIO, URGED, effects, fault, faults, ms, outcome,
-    recorded, recording_registry, registry, replay_saved_plan, tolerant_node,
+    HINT_SAMPLES, HintSample, Recorder, SAMPLING_SCENARIO, TOY_CLASS, effect_count, fault_toml,
+    faults_toml, ms, recorded, recording_registry, registry_with_node, replay_saved_plan,
+    run_sampling_scenario, tolerant_node,
 };
 
 // Processes and power.
 
 /// Records every boot, and keeps appending data without an fsync.
-async fn dirty_writer(host: Host, recorder: Recorder<String>) -> std::io::Result<()> {
+async fn unsynced_writer(host: Host, recorder: Recorder<String>) -> std::io::Result<()> {
     recorder.lock().unwrap().push(host.name().to_string());
     let file = host.disk().open("data", OpenMode::CreateIfMissing).await?;
     loop {
-        file.append(CLASS, vec![7; 300].into()).await?;
+        file.append(TOY_CLASS, vec![7; 300].into()).await?;
         host.clock().sleep(ms(5)).await;
     }
 }
 
 fn count_boots(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
-    let (registry, history) = recording_registry(dirty_writer);
-    let outcome = outcome(registry, faults, seed);
+    let (registry, history) = recording_registry(unsynced_writer);
+    let outcome = run_sampling_scenario(registry, faults, seed);
     let count = |name: &str| recorded(&history).iter().filter(|n| *n == name).count();
     (outcome, ["n1", "n2", "n3"].map(count))
 }
@@ -36,7 +37,7 @@ fn count_boots(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
 fn crash_loop_restarts_the_node_until_the_fault_ends() {
     let rest = "on=n1 when=100ms lasts=700ms up=80ms down=20ms";
     for seed in 0..8 {
-        let (outcome, boots) = count_boots(&fault("crash_loop", rest), seed);
+        let (outcome, boots) = count_boots(&fault_toml("crash_loop", rest), seed);
         // Each cycle takes 60 to 100 ms. The count includes the initial boot, and there are no
         // crashes after the fault ends.
         assert!((7..=14).contains(&boots[0]) && boots[1..] == [1, 1], "{boots:?}");
@@ -50,10 +51,10 @@ fn a_crash_loop_does_not_start_what_another_fault_keeps_down() {
     let rest = "on=n1 when=100ms lasts=300ms up=40ms down=20ms";
     let other = "on=n1 when=50ms lasts=600ms";
     for kind in ["crash", "power_loss"] {
-        let faults = format!("{}{}", fault("crash_loop", rest), fault(kind, other));
+        let faults = format!("{}{}", fault_toml("crash_loop", rest), fault_toml(kind, other));
         let (outcome, boots) = count_boots(&faults, 1);
         assert_eq!(boots, [2, 1, 1], "{kind}");
-        assert_eq!(effects(&outcome, "crash_loop"), 0, "{kind}: the process was already down");
+        assert_eq!(effect_count(&outcome, "crash_loop"), 0, "{kind}: the process was already down");
     }
 }
 
@@ -63,11 +64,11 @@ fn rack_hosts_lose_power_and_restart_individually() {
     let mut records = BTreeSet::new();
     for seed in 0..4 {
         // First one plan entry per host, then one entry for two hosts.
-        let (outcome, boots) = count_boots(&fault("rack_power_loss", rest), seed);
+        let (outcome, boots) = count_boots(&fault_toml("rack_power_loss", rest), seed);
         assert_eq!(boots, [2, 2, 2], "seed {seed}");
-        assert!(effects(&outcome, "rack_power_loss") >= 3);
+        assert!(effect_count(&outcome, "rack_power_loss") >= 3);
         let two = rest.replace("each", "n1,n3");
-        let (outcome, boots) = count_boots(&fault("rack_power_loss", &two), seed);
+        let (outcome, boots) = count_boots(&fault_toml("rack_power_loss", &two), seed);
         assert_eq!(boots, [2, 1, 2], "seed {seed}");
         let fired = &outcome.fired[0];
         let hosts: BTreeSet<&str> = fired.survivors.iter().map(|(h, _)| h.as_str()).collect();
@@ -80,12 +81,12 @@ fn rack_hosts_lose_power_and_restart_individually() {
 #[test]
 fn rack_hosts_restart_by_the_end_of_the_fault() {
     let rest = "on=n1,n2 when=100ms lasts=200ms back=10s";
-    assert_eq!(count_boots(&fault("rack_power_loss", rest), 3).1, [2, 2, 1]);
+    assert_eq!(count_boots(&fault_toml("rack_power_loss", rest), 3).1, [2, 2, 1]);
 }
 
 // Tasks.
 
-async fn two_tasks(host: Host, recorder: Recorder<String>) -> std::io::Result<()> {
+async fn two_task_node(host: Host, recorder: Recorder<String>) -> std::io::Result<()> {
     let name = host.name().to_string();
     recorder.lock().unwrap().push(name.clone());
     drop(host.thread("a").spawn("sleeps", std::future::pending::<()>()));
@@ -100,9 +101,9 @@ async fn two_tasks(host: Host, recorder: Recorder<String>) -> std::io::Result<()
 }
 
 fn run_task_panic(task: &str, lasts: &str) -> (Outcome, usize) {
-    let (registry, history) = recording_registry(two_tasks);
+    let (registry, history) = recording_registry(two_task_node);
     let rest = format!("on=n2 when=200ms lasts={lasts} task={task}");
-    let outcome = outcome(registry, &fault("task_panic", &rest), 1);
+    let outcome = run_sampling_scenario(registry, &fault_toml("task_panic", &rest), 1);
     let boots = recorded(&history).iter().filter(|n| *n == "n2").count();
     (outcome, boots)
 }
@@ -110,26 +111,27 @@ fn run_task_panic(task: &str, lasts: &str) -> (Outcome, usize) {
 #[test]
 fn task_panic_restarts_the_node() {
     let (outcome, boots) = run_task_panic("works", "100ms");
-    assert_eq!((effects(&outcome, "task_panic"), boots), (1, 2));
+    assert_eq!((effect_count(&outcome, "task_panic"), boots), (1, 2));
     // Nothing panics if the task is never polled or does not exist.
     for task in ["sleeps", "plays"] {
         let (outcome, boots) = run_task_panic(task, "100ms");
-        assert_eq!((effects(&outcome, "task_panic"), boots), (0, 1), "{task}");
+        assert_eq!((effect_count(&outcome, "task_panic"), boots), (0, 1), "{task}");
     }
 }
 
 #[test]
 fn task_does_not_panic_if_the_fault_ends_before_its_poll() {
     let (outcome, boots) = run_task_panic("works", "1us");
-    assert_eq!((effects(&outcome, "task_panic"), boots), (0, 1));
+    assert_eq!((effect_count(&outcome, "task_panic"), boots), (0, 1));
 }
 
 // Clients.
 
 fn sample_retry_hints(faults: &str, seed: u64) -> (Outcome, Vec<HintSample>) {
-    URGED.with(|urged| urged.lock().unwrap().clear());
-    let outcome = outcome(registry(|_, _| std::future::pending()), faults, seed);
-    (outcome, URGED.with(recorded))
+    HINT_SAMPLES.with(|urged| urged.lock().unwrap().clear());
+    let outcome =
+        run_sampling_scenario(registry_with_node(|_, _| std::future::pending()), faults, seed);
+    (outcome, HINT_SAMPLES.with(recorded))
 }
 
 #[test]
@@ -137,13 +139,13 @@ fn retry_hint_applies_only_to_selected_clients_during_the_fault() {
     let rest = "when=200ms lasts=300ms share=50%";
     let mut shares = BTreeSet::new();
     for seed in 0..8 {
-        let storm = fault("retry_storm", &format!("{rest} within=30ms"));
+        let storm = fault_toml("retry_storm", &format!("{rest} within=30ms"));
         let (outcome, all) = sample_retry_hints(&storm, seed);
         let hit: Vec<&HintSample> = all.iter().filter(|u| u.2 != RetryHints::default()).collect();
         assert!(hit.iter().all(|u| (190..=510).contains(&u.1) && u.2.hurry == Some(ms(30))));
         let clients: BTreeSet<u64> = hit.iter().map(|u| u.0).collect();
         assert!(hit.len() >= 28 * clients.len(), "{} for {clients:?}", hit.len());
-        assert_eq!(effects(&outcome, "retry_storm"), hit.len() as u64);
+        assert_eq!(effect_count(&outcome, "retry_storm"), hit.len() as u64);
         shares.insert(clients.len());
     }
     assert!(shares.len() > 1 && shares.iter().all(|n| *n <= 4), "{shares:?}");
@@ -151,7 +153,7 @@ fn retry_hint_applies_only_to_selected_clients_during_the_fault() {
 
 #[test]
 fn overlapping_retry_hints_end_independently() {
-    let line = |kind, rest: &str| fault(kind, rest);
+    let line = |kind, rest: &str| fault_toml(kind, rest);
     let faults = [
         line("retry_storm", "when=100ms lasts=500ms within=90ms"),
         line("retry_storm", "when=300ms lasts=100ms within=10ms"),
@@ -183,8 +185,8 @@ async fn fsync_and_rename(
     record("boots", file.len().await?);
     disk.sync_dir().await?;
     for n in 1.. {
-        file.append(CLASS, vec![3; 100].into()).await?;
-        file.sync(CLASS).await?;
+        file.append(TOY_CLASS, vec![3; 100].into()).await?;
+        file.sync(TOY_CLASS).await?;
         record("synced", n);
         drop(disk.open("new", OpenMode::Fresh).await?);
         disk.rename("new", "old").await?;
@@ -196,11 +198,11 @@ async fn fsync_and_rename(
     Ok(())
 }
 
-fn power_loss_after(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>) {
+fn run_power_loss_after(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>) {
     let (registry, history) = recording_registry(fsync_and_rename);
     let when = format!("when={{event=\"{event}\",on=\"n1\",nth={nth}}}");
-    let line = fault("power_loss", &format!("on=there {when} lasts=50ms"));
-    let outcome = outcome(registry, &line, 1);
+    let line = fault_toml("power_loss", &format!("on=there {when} lasts=50ms"));
+    let outcome = run_sampling_scenario(registry, &line, 1);
     assert_eq!(outcome.fired.len(), 1);
     assert_eq!(outcome.fired[0].hosts, ["n1"]);
     (outcome, recorded(&history))
@@ -209,7 +211,7 @@ fn power_loss_after(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>
 #[test]
 fn power_loss_on_fsync_keeps_the_data_before_the_node_sees_completion() {
     for nth in [1, 7, 30] {
-        let (_, history) = power_loss_after("synced", nth);
+        let (_, history) = run_power_loss_after("synced", nth);
         let at = history.iter().rposition(|(what, _)| *what == "boots").unwrap();
         let learned = history[..at].iter().filter(|(what, _)| *what == "synced").count() as u64;
         // Triggers count events from the start of the load phase, and the node has fsynced before
@@ -222,7 +224,7 @@ fn power_loss_on_fsync_keeps_the_data_before_the_node_sees_completion() {
 #[test]
 fn power_loss_on_rename_or_directory_fsync_precedes_the_next_step() {
     let before = |event| {
-        let (_, history) = power_loss_after(event, 5);
+        let (_, history) = run_power_loss_after(event, 5);
         let at = history.iter().rposition(|(what, _)| *what == "boots").unwrap();
         history[at - 1].0
     };
@@ -233,7 +235,7 @@ fn power_loss_on_rename_or_directory_fsync_precedes_the_next_step() {
 // Plans.
 
 /// All of these faults together, with random parameters.
-const ALL: &str = r#"
+const ALL_HOST_FAULTS: &str = r#"
 crash_loop up=20ms..200ms down=1ms..50ms lasts=10ms..400ms times=1..2
 rack_power_loss on=majority spread=0ms..30ms back=10ms..200ms lasts=100ms..400ms
 cpu_steal share=10%..90% quantum=1ms..20ms lasts=10ms..500ms times=1..3
@@ -251,14 +253,14 @@ power_loss on=there when={event="renamed",nth="1..100"} lasts=10ms..100ms
 
 /// Returns the fired faults and the digest of a run, and of its replay from the saved plan.
 fn run_and_replay(lines: &str, seed: u64) -> [(String, String); 2] {
-    let registry = registry(tolerant_node);
+    let registry = registry_with_node(tolerant_node);
     let summarise = |o: &Outcome| {
         let left: Vec<_> = o.fired.iter().map(|f| (&f.kind, &f.params, &f.survivors)).collect();
         (format!("{left:?}"), o.digest.clone())
     };
-    let lines = faults("when=0ms..800ms", lines);
-    let original = outcome(registry, &lines, seed);
-    let scenario = SAMPLING_SCENARIO.scenario(registry, &lines);
+    let lines = faults_toml("when=0ms..800ms", lines);
+    let original = run_sampling_scenario(registry, &lines, seed);
+    let scenario = SAMPLING_SCENARIO.build(registry, &lines);
     let again = replay_saved_plan(&scenario, registry, (&original, seed), 1);
     [summarise(&original), summarise(&again)]
 }
@@ -266,7 +268,7 @@ fn run_and_replay(lines: &str, seed: u64) -> [(String, String); 2] {
 #[test]
 fn each_fault_alone_replays_to_the_same_digest() {
     let mut broken = Vec::new();
-    for line in ALL.trim().lines() {
+    for line in ALL_HOST_FAULTS.trim().lines() {
         let differs = |seed: &u64| {
             let [original, again] = run_and_replay(line, *seed);
             original != again
@@ -282,7 +284,7 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let [original, again] = run_and_replay(ALL, seed);
+        let [original, again] = run_and_replay(ALL_HOST_FAULTS, seed);
         prop_assert_eq!(&again.0, &original.0);
         prop_assert_eq!(again.1, original.1);
     }

@@ -4,58 +4,67 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::Style;
+use host::DeliveryMode;
 use proptest::prelude::*;
 use seed::run::Options;
 
-use crate::bench::{self, IDLE_SCENARIO, faults, replay_saved_plan, run_expecting_pass};
-use crate::chatter::{DATAGRAM, MAX_NORMAL_LATENCY, REQUEST_RESPONSE, Received, SHORT, STREAM};
-use crate::chatter::{copies, effects, fault, longest_gap, registry, run_traffic, sent_in, span};
+use crate::bench::{self, IDLE_SCENARIO, faults_toml, replay_saved_plan, run_expecting_pass};
+use crate::chatter::{
+    DATAGRAM_TRAFFIC, ECHO_TRAFFIC, MAX_NORMAL_LATENCY_US, RECONNECTING_TRAFFIC, ReceivedMessage,
+    STREAM_TRAFFIC,
+};
+use crate::chatter::{
+    copies_by_message, fault_window_us, longest_arrival_gap_us, n1_fault_toml, run_traffic,
+    sent_in_window, total_effects, traffic_registry,
+};
 
 /// Without faults, no message is late, corrupt or duplicated.
 #[test]
 fn messages_arrive_normally_without_faults() {
-    for traffic in [STREAM, SHORT, DATAGRAM] {
+    for traffic in [STREAM_TRAFFIC, RECONNECTING_TRAFFIC, DATAGRAM_TRAFFIC] {
         let (received, _) = run_traffic(traffic, 3, "", 1);
         assert!(received.len() > 1_000, "{}", received.len());
-        assert!(received.iter().all(|h| h.intact && h.latency() < MAX_NORMAL_LATENCY));
-        assert!(copies(&received).values().all(|c| c.len() == 1));
+        assert!(received.iter().all(|h| h.is_intact && h.latency_us() < MAX_NORMAL_LATENCY_US));
+        assert!(copies_by_message(&received).values().all(|c| c.len() == 1));
     }
 }
 
 #[test]
 fn datagrams_are_duplicated_during_the_fault() {
-    let line = fault("frames_duplicated", "share=30% within=5ms");
-    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
-    let (begin, end) = span(&outcome);
-    let twice: Vec<Received> =
-        copies(&received).into_values().filter(|c| c.len() == 2).map(|c| c[1]).collect();
-    assert_eq!(twice.len() as u64, effects(&outcome));
+    let line = n1_fault_toml("frames_duplicated", "share=30% within=5ms");
+    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
+    let (begin, end) = fault_window_us(&outcome);
+    let twice: Vec<ReceivedMessage> =
+        copies_by_message(&received).into_values().filter(|c| c.len() == 2).map(|c| c[1]).collect();
+    assert_eq!(twice.len() as u64, total_effects(&outcome));
     assert!(twice.len() > 50, "{}", twice.len());
     assert!(twice.iter().all(|h| h.from == 1 || h.to == 1), "other hosts must be unaffected");
-    let during = |h: &Received| h.sent + 1_000 > begin && h.sent < end + 1_000;
-    assert!(twice.iter().all(|h| during(h) && h.latency() < 5_000 + MAX_NORMAL_LATENCY));
+    let during = |h: &ReceivedMessage| h.sent_us + 1_000 > begin && h.sent_us < end + 1_000;
+    assert!(twice.iter().all(|h| during(h) && h.latency_us() < 5_000 + MAX_NORMAL_LATENCY_US));
 }
 
 #[test]
 fn start_of_a_stream_is_replayed_as_a_new_connection() {
-    let line = fault("frames_duplicated", "share=50% within=60ms");
-    let (received, outcome) = run_traffic(SHORT, 3, &line, 1);
+    let line = n1_fault_toml("frames_duplicated", "share=50% within=60ms");
+    let (received, outcome) = run_traffic(RECONNECTING_TRAFFIC, 3, &line, 1);
     let mut replayed_messages = 0;
-    for copies in copies(&received).into_values() {
+    for copies in copies_by_message(&received).into_values() {
         assert!(copies.len() <= 2, "{copies:?}");
         if let [first, again] = copies[..] {
-            assert_ne!(first.accepted, again.accepted, "a stream must not contain duplicates");
+            assert_ne!(
+                first.receiver_connection, again.receiver_connection,
+                "a stream must not contain duplicates"
+            );
             replayed_messages += 1;
         }
     }
     assert!(replayed_messages > 50, "{replayed_messages}");
-    assert_eq!(replayed_messages, effects(&outcome));
+    assert_eq!(replayed_messages, total_effects(&outcome));
     // Each accepted connection delivers its messages in order, starting with the first.
     let mut next = BTreeMap::new();
     for h in &received {
-        let expected = next.entry((h.to, h.accepted)).or_insert(0);
-        assert_eq!(h.number, *expected);
+        let expected = next.entry((h.to, h.receiver_connection)).or_insert(0);
+        assert_eq!(h.sequence, *expected);
         *expected += 1;
     }
 }
@@ -64,86 +73,101 @@ fn start_of_a_stream_is_replayed_as_a_new_connection() {
 /// replayed connection then applied it.
 #[test]
 fn connection_with_a_response_is_not_replayed() {
-    let line = fault("frames_duplicated", "share=100% within=60ms");
-    let (received, outcome) = run_traffic(REQUEST_RESPONSE, 3, &line, 1);
+    let line = n1_fault_toml("frames_duplicated", "share=100% within=60ms");
+    let (received, outcome) = run_traffic(ECHO_TRAFFIC, 3, &line, 1);
     assert!(received.len() > 500);
-    assert_eq!(effects(&outcome), 0);
-    assert!(copies(&received).values().all(|copies| copies.len() == 1));
+    assert_eq!(total_effects(&outcome), 0);
+    assert!(copies_by_message(&received).values().all(|copies| copies.len() == 1));
 }
 
 #[test]
 fn datagrams_and_whole_streams_are_reordered() {
-    let line = fault("frames_reordered", "share=40% by=60ms");
-    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
-    let back = |a: &Received, b: &Received| b.number < a.number;
-    let pairs = |received: &[Received], from, to, back: &dyn Fn(&Received, &Received) -> bool| {
-        let of: Vec<Received> =
+    let line = n1_fault_toml("frames_reordered", "share=40% by=60ms");
+    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
+    let back = |a: &ReceivedMessage, b: &ReceivedMessage| b.sequence < a.sequence;
+    let pairs = |received: &[ReceivedMessage],
+                 from,
+                 to,
+                 back: &dyn Fn(&ReceivedMessage, &ReceivedMessage) -> bool| {
+        let of: Vec<ReceivedMessage> =
             received.iter().filter(|h| (h.from, h.to) == (from, to)).copied().collect();
         of.windows(2).filter(|w| back(&w[0], &w[1])).count()
     };
-    assert!(effects(&outcome) > 50);
+    assert!(total_effects(&outcome) > 50);
     assert!(pairs(&received, 1, 2, &back) > 10);
     assert!(pairs(&received, 2, 3, &back) < 4, "other hosts must be unaffected");
-    assert!(copies(&received).values().all(|c| c.len() == 1));
+    assert!(copies_by_message(&received).values().all(|c| c.len() == 1));
 
-    let (received, outcome) = run_traffic(SHORT, 3, &line, 1);
-    assert!(effects(&outcome) > 50);
-    let older = |a: &Received, b: &Received| b.connection < a.connection;
+    let (received, outcome) = run_traffic(RECONNECTING_TRAFFIC, 3, &line, 1);
+    assert!(total_effects(&outcome) > 50);
+    let older =
+        |a: &ReceivedMessage, b: &ReceivedMessage| b.sender_connection < a.sender_connection;
     assert!(pairs(&received, 1, 2, &older) + pairs(&received, 2, 1, &older) > 5);
     assert!(pairs(&received, 2, 3, &older) < 2);
     // All messages of a connection are delayed, but the delays do not accumulate.
-    assert!(received.iter().all(|h| h.latency() <= 60_000 + MAX_NORMAL_LATENCY));
+    assert!(received.iter().all(|h| h.latency_us() <= 60_000 + MAX_NORMAL_LATENCY_US));
     let mut last = BTreeMap::new();
     for h in &received {
-        let before = last.insert((h.to, h.accepted), h.number);
-        assert!(before.is_none_or(|before| before < h.number), "a stream is out of order: {h:?}");
+        let before = last.insert((h.to, h.receiver_connection), h.sequence);
+        assert!(before.is_none_or(|before| before < h.sequence), "a stream is out of order: {h:?}");
     }
 }
 
 #[test]
 fn corruption_is_delivered_unless_a_checksum_catches_it() {
-    for (caught, traffic) in
-        [("0%", STREAM), ("0%", DATAGRAM), ("100%", STREAM), ("100%", DATAGRAM)]
-    {
-        let line = fault("frames_corrupted", &format!("share=20% caught={caught} direction=out"));
+    for (caught, traffic) in [
+        ("0%", STREAM_TRAFFIC),
+        ("0%", DATAGRAM_TRAFFIC),
+        ("100%", STREAM_TRAFFIC),
+        ("100%", DATAGRAM_TRAFFIC),
+    ] {
+        let line =
+            n1_fault_toml("frames_corrupted", &format!("share=20% caught={caught} direction=out"));
         let (received, outcome) = run_traffic(traffic, 3, &line, 3);
-        let (begin, end) = span(&outcome);
-        let damaged = received.iter().filter(|h| !h.intact).count() as u64;
-        let hit = effects(&outcome);
+        let (begin, end) = fault_window_us(&outcome);
+        let damaged = received.iter().filter(|h| !h.is_intact).count() as u64;
+        let hit = total_effects(&outcome);
         assert!(hit > 20, "{hit}");
         if caught == "100%" {
             assert_eq!(damaged, 0);
-            let late = received.iter().filter(|h| h.latency() > 150_000).count();
-            assert_eq!(late > 0, traffic.style == Style::Stream, "only streams retransmit");
+            let late = received.iter().filter(|h| h.latency_us() > 150_000).count();
+            assert_eq!(
+                late > 0,
+                traffic.transport == DeliveryMode::Stream,
+                "only streams retransmit"
+            );
         } else {
             assert_eq!(damaged, hit);
-            let hit =
-                |h: &Received| h.from == 1 && h.at >= begin && h.at < end + MAX_NORMAL_LATENCY;
-            assert!(received.iter().all(|h| h.intact || hit(h)));
+            let hit = |h: &ReceivedMessage| {
+                h.from == 1 && h.received_us >= begin && h.received_us < end + MAX_NORMAL_LATENCY_US
+            };
+            assert!(received.iter().all(|h| h.is_intact || hit(h)));
         }
     }
 }
 
 #[test]
 fn links_flap_and_stay_up_afterwards() {
-    let line = fault("link_flaps", "period=60ms down=50%");
-    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
-    assert!(effects(&outcome) > 100, "{}", effects(&outcome));
-    let at: Vec<u64> = received.iter().filter(|h| (h.from, h.to) == (1, 2)).map(|h| h.at).collect();
+    let line = n1_fault_toml("link_flaps", "period=60ms down=50%");
+    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
+    assert!(total_effects(&outcome) > 100, "{}", total_effects(&outcome));
+    let at: Vec<u64> =
+        received.iter().filter(|h| (h.from, h.to) == (1, 2)).map(|h| h.received_us).collect();
     let gaps = at.windows(2).filter(|w| w[1] - w[0] > 25_000).count();
     assert_eq!(gaps, 5);
-    assert!(longest_gap(&received, 1, 2) < 40_000);
-    assert!(longest_gap(&received, 2, 3) < 8_000);
-    let (_, end) = span(&outcome);
+    assert!(longest_arrival_gap_us(&received, 1, 2) < 40_000);
+    assert!(longest_arrival_gap_us(&received, 2, 3) < 8_000);
+    let (_, end) = fault_window_us(&outcome);
     assert!(at.iter().any(|at| *at > end + 50_000));
 }
 
 #[test]
 fn only_the_bridge_reaches_both_halves() {
-    let (received, outcome) = run_traffic(DATAGRAM, 5, &fault("network_bridge", ""), 1);
-    assert!(effects(&outcome) > 100);
-    let span = span(&outcome);
-    let talks = |a, b| sent_in(&received, (a, b), span).next().is_some();
+    let (received, outcome) =
+        run_traffic(DATAGRAM_TRAFFIC, 5, &n1_fault_toml("network_bridge", ""), 1);
+    assert!(total_effects(&outcome) > 100);
+    let span = fault_window_us(&outcome);
+    let talks = |a, b| sent_in_window(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     assert_eq!(reach(1), [2, 3, 4, 5]);
     for other in 2..=5 {
@@ -151,40 +175,49 @@ fn only_the_bridge_reaches_both_halves() {
         assert!(near.len() == 2 && near[0] == 1, "{other}: {near:?}");
         assert!(reach(near[1]).contains(&other));
     }
-    assert!((2..5).all(|b| longest_gap(&received, b, b + 1) < 310_000), "it heals");
+    assert!((2..5).all(|b| longest_arrival_gap_us(&received, b, b + 1) < 310_000), "it heals");
 }
 
 #[test]
 fn each_node_in_the_ring_reaches_two_neighbours() {
-    let (received, outcome) = run_traffic(DATAGRAM, 5, &fault("network_ring", ""), 1);
-    let span = span(&outcome);
-    let talks = |a, b| sent_in(&received, (a, b), span).next().is_some();
+    let (received, outcome) =
+        run_traffic(DATAGRAM_TRAFFIC, 5, &n1_fault_toml("network_ring", ""), 1);
+    let span = fault_window_us(&outcome);
+    let talks = |a, b| sent_in_window(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     let all: Vec<Vec<u64>> = (1..=5).map(reach).collect();
     assert!(all.iter().all(|near| near.len() == 2), "{all:?}");
     assert!(all.iter().enumerate().all(|(i, near)| all.iter().skip(i + 1).all(|n| n != near)));
-    assert!((1..5).all(|b| longest_gap(&received, b, b + 1) < 310_000), "it heals");
+    assert!((1..5).all(|b| longest_arrival_gap_us(&received, b, b + 1) < 310_000), "it heals");
 }
 
 #[test]
 fn held_messages_arrive_together_and_none_is_lost() {
-    for traffic in [STREAM, SHORT, DATAGRAM] {
-        let (received, outcome) = run_traffic(traffic, 3, &fault("link_holds", "direction=out"), 1);
-        let (begin, end) = span(&outcome);
-        let during = sent_in(&received, (1, 2), (begin, end - 1_000));
-        let held: Vec<u64> = during.map(|h| h.at).collect();
+    for traffic in [STREAM_TRAFFIC, RECONNECTING_TRAFFIC, DATAGRAM_TRAFFIC] {
+        let (received, outcome) =
+            run_traffic(traffic, 3, &n1_fault_toml("link_holds", "direction=out"), 1);
+        let (begin, end) = fault_window_us(&outcome);
+        let during = sent_in_window(&received, (1, 2), (begin, end - 1_000));
+        let held: Vec<u64> = during.map(|h| h.received_us).collect();
         assert!(held.iter().all(|at| *at >= end && *at < end + 5_000), "{held:?}");
-        assert!(effects(&outcome) >= 2 * held.len() as u64);
+        assert!(total_effects(&outcome) >= 2 * held.len() as u64);
         // No connection can be opened during the fault, so only the first short connection is held.
-        assert!(held.len() > if traffic.frames == 10 { 0 } else { 100 }, "{}", held.len());
-        let one_way = traffic.frames < u64::MAX || longest_gap(&received, 2, 1) < 8_000;
+        assert!(
+            held.len() > if traffic.messages_per_connection == 10 { 0 } else { 100 },
+            "{}",
+            held.len()
+        );
+        let one_way = traffic.messages_per_connection < u64::MAX
+            || longest_arrival_gap_us(&received, 2, 1) < 8_000;
         assert!(one_way, "the other direction must be unaffected");
-        for copies in copies(&received).values() {
+        for copies in copies_by_message(&received).values() {
             assert_eq!(copies.len(), 1);
         }
-        let numbers =
-            |of: &Received| (of.from, of.to, of.connection) == (1, 2, received[0].connection);
-        let mut seen: Vec<u64> = received.iter().filter(|h| numbers(h)).map(|h| h.number).collect();
+        let numbers = |of: &ReceivedMessage| {
+            (of.from, of.to, of.sender_connection) == (1, 2, received[0].sender_connection)
+        };
+        let mut seen: Vec<u64> =
+            received.iter().filter(|h| numbers(h)).map(|h| h.sequence).collect();
         seen.sort_unstable();
         assert!(seen.windows(2).all(|w| w[1] == w[0] + 1), "a message was lost");
     }
@@ -192,95 +225,120 @@ fn held_messages_arrive_together_and_none_is_lost() {
 
 #[test]
 fn half_open_blocks_existing_connections_but_not_new_ones() {
-    let (received, outcome) = run_traffic(STREAM, 3, &fault("link_half_open", ""), 1);
-    let (begin, end) = span(&outcome);
-    assert!(effects(&outcome) > 100);
-    let quiet = |h: &&Received| {
-        h.at > begin + MAX_NORMAL_LATENCY && h.at < end && (h.from == 1 || h.to == 1)
+    let (received, outcome) =
+        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("link_half_open", ""), 1);
+    let (begin, end) = fault_window_us(&outcome);
+    assert!(total_effects(&outcome) > 100);
+    let quiet = |h: &&ReceivedMessage| {
+        h.received_us > begin + MAX_NORMAL_LATENCY_US
+            && h.received_us < end
+            && (h.from == 1 || h.to == 1)
     };
     assert_eq!(received.iter().find(quiet), None);
-    assert!(received.iter().any(|h| h.from == 1 && h.at > end), "the connection must recover");
-    let (received, outcome) = run_traffic(SHORT, 3, &fault("link_half_open", ""), 1);
-    let (begin, end) = span(&outcome);
-    let during = sent_in(&received, (1, 2), (begin + 60_000, end));
-    assert!(during.filter(|h| h.at < end).count() > 50, "new connections must deliver messages");
+    assert!(
+        received.iter().any(|h| h.from == 1 && h.received_us > end),
+        "the connection must recover"
+    );
+    let (received, outcome) =
+        run_traffic(RECONNECTING_TRAFFIC, 3, &n1_fault_toml("link_half_open", ""), 1);
+    let (begin, end) = fault_window_us(&outcome);
+    let during = sent_in_window(&received, (1, 2), (begin + 60_000, end));
+    assert!(
+        during.filter(|h| h.received_us < end).count() > 50,
+        "new connections must deliver messages"
+    );
 }
 
 #[test]
 fn a_grey_link_is_slow_one_way() {
-    let line = fault("link_grey", "factor=200 loss=10% direction=out");
-    let (received, outcome) = run_traffic(DATAGRAM, 3, &line, 1);
-    let span = span(&outcome);
-    let usual = sent_in(&received, (2, 1), span).map(Received::latency).max().unwrap();
-    let grey: Vec<u64> = sent_in(&received, (1, 2), span).map(Received::latency).collect();
+    let line = n1_fault_toml("link_grey", "factor=200 loss=10% direction=out");
+    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
+    let span = fault_window_us(&outcome);
+    let usual =
+        sent_in_window(&received, (2, 1), span).map(ReceivedMessage::latency_us).max().unwrap();
+    let grey: Vec<u64> =
+        sent_in_window(&received, (1, 2), span).map(ReceivedMessage::latency_us).collect();
     assert!(grey.iter().all(|us| *us > 8 * usual), "{usual} {grey:?}");
-    let sent = sent_in(&received, (2, 1), span).count();
+    let sent = sent_in_window(&received, (2, 1), span).count();
     assert!(grey.len() < sent && grey.len() > sent / 2, "{} of {sent}", grey.len());
-    assert!(effects(&outcome) > grey.len() as u64);
-    let after = received.iter().filter(|h| h.sent > span.1 + 1_000);
+    assert!(total_effects(&outcome) > grey.len() as u64);
+    let after = received.iter().filter(|h| h.sent_us > span.1 + 1_000);
     assert!(
-        after.map(Received::latency).max().unwrap() < MAX_NORMAL_LATENCY,
+        after.map(ReceivedMessage::latency_us).max().unwrap() < MAX_NORMAL_LATENCY_US,
         "latency must return to normal"
     );
 }
 
 #[test]
 fn only_messages_of_one_class_are_dropped() {
-    for traffic in [STREAM, DATAGRAM] {
-        let line = fault("class_lossy", "class=odd direction=in");
+    for traffic in [STREAM_TRAFFIC, DATAGRAM_TRAFFIC] {
+        let line = n1_fault_toml("class_lossy", "class=odd direction=in");
         let (received, outcome) = run_traffic(traffic, 3, &line, 1);
-        let span = span(&outcome);
-        assert_eq!(sent_in(&received, (2, 1), span).find(|h| h.number % 2 == 1), None);
-        let even = sent_in(&received, (2, 1), span).count();
+        let span = fault_window_us(&outcome);
+        assert_eq!(sent_in_window(&received, (2, 1), span).find(|h| h.sequence % 2 == 1), None);
+        let even = sent_in_window(&received, (2, 1), span).count();
         assert!(even > 50, "{even}");
         assert!(
-            sent_in(&received, (1, 2), span).any(|h| h.number % 2 == 1),
+            sent_in_window(&received, (1, 2), span).any(|h| h.sequence % 2 == 1),
             "the other direction must be unaffected"
         );
-        assert!(effects(&outcome).abs_diff(2 * even as u64) < 10, "{}", effects(&outcome));
+        assert!(
+            total_effects(&outcome).abs_diff(2 * even as u64) < 10,
+            "{}",
+            total_effects(&outcome)
+        );
         assert!(
             received
                 .iter()
-                .any(|h| (h.from, h.to) == (2, 1) && h.number % 2 == 1 && h.sent > span.1)
+                .any(|h| (h.from, h.to) == (2, 1) && h.sequence % 2 == 1 && h.sent_us > span.1)
         );
     }
-    let unused_class = fault("class_lossy", "class=nobody");
-    assert_eq!(effects(&run_traffic(STREAM, 3, &unused_class, 1).1), 0);
+    let unused_class = n1_fault_toml("class_lossy", "class=nobody");
+    assert_eq!(total_effects(&run_traffic(STREAM_TRAFFIC, 3, &unused_class, 1).1), 0);
 }
 
 #[test]
 fn connections_are_reset_once_or_repeatedly() {
-    let connections = |received: &[Received]| -> BTreeSet<(u64, u64, u64)> {
+    let connections = |received: &[ReceivedMessage]| -> BTreeSet<(u64, u64, u64)> {
         let here = received.iter().filter(|h| h.from == 1 || h.to == 1);
-        here.map(|h| (h.from, h.to, h.connection)).collect()
+        here.map(|h| (h.from, h.to, h.sender_connection)).collect()
     };
-    let (received, outcome) = run_traffic(STREAM, 3, &fault("connection_reset", ""), 1);
-    assert_eq!((connections(&received).len(), effects(&outcome)), (8, 4));
-    let line = fault("connection_reset", "every=100ms direction=out");
-    let (received, outcome) = run_traffic(STREAM, 3, &line, 1);
-    assert_eq!((connections(&received).len(), effects(&outcome)), (2 + 8, 6));
-    let (received, outcome) = run_traffic(STREAM, 3, &fault("connection_reset", "share=0%"), 1);
-    assert_eq!((connections(&received).len(), effects(&outcome)), (4, 0));
+    let (received, outcome) =
+        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("connection_reset", ""), 1);
+    assert_eq!((connections(&received).len(), total_effects(&outcome)), (8, 4));
+    let line = n1_fault_toml("connection_reset", "every=100ms direction=out");
+    let (received, outcome) = run_traffic(STREAM_TRAFFIC, 3, &line, 1);
+    assert_eq!((connections(&received).len(), total_effects(&outcome)), (2 + 8, 6));
+    let (received, outcome) =
+        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("connection_reset", "share=0%"), 1);
+    assert_eq!((connections(&received).len(), total_effects(&outcome)), (4, 0));
 }
 
 #[test]
 fn slow_reader_delays_messages_and_eventually_reads_all() {
-    let (received, outcome) = run_traffic(STREAM, 3, &fault("reader_slow", "rate=0B/s"), 1);
-    let (begin, end) = span(&outcome);
-    let quiet = |h: &&Received| h.to == 1 && h.at > begin + MAX_NORMAL_LATENCY && h.at < end;
+    let (received, outcome) =
+        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("reader_slow", "rate=0B/s"), 1);
+    let (begin, end) = fault_window_us(&outcome);
+    let quiet = |h: &&ReceivedMessage| {
+        h.to == 1 && h.received_us > begin + MAX_NORMAL_LATENCY_US && h.received_us < end
+    };
     assert_eq!(received.iter().find(quiet), None);
     assert!(
-        sent_in(&received, (2, 1), (begin, end)).count() > 100,
+        sent_in_window(&received, (2, 1), (begin, end)).count() > 100,
         "delayed messages must be read"
     );
-    assert!(longest_gap(&received, 1, 2) < 8_000, "the slow reader must keep sending");
-    assert!(effects(&outcome) > 200);
+    assert!(longest_arrival_gap_us(&received, 1, 2) < 8_000, "the slow reader must keep sending");
+    assert!(total_effects(&outcome) > 200);
     // Two senders, each sending 64 bytes every 2 ms, total 64 KB/s.
-    let (received, outcome) = run_traffic(STREAM, 3, &fault("reader_slow", "rate=32KB/s"), 1);
-    let (begin, end) = span(&outcome);
-    let read = received.iter().filter(|h| h.to == 1 && h.at > begin && h.at < end).count();
+    let (received, outcome) =
+        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("reader_slow", "rate=32KB/s"), 1);
+    let (begin, end) = fault_window_us(&outcome);
+    let read = received
+        .iter()
+        .filter(|h| h.to == 1 && h.received_us > begin && h.received_us < end)
+        .count();
     assert!((130..=160).contains(&read), "{read} frames of 64 bytes in 300 ms");
-    assert!(copies(&received).values().all(|c| c.len() == 1));
+    assert!(copies_by_message(&received).values().all(|c| c.len() == 1));
 }
 
 /// After two nested or partly overlapping faults of one kind have ended, the network is back to
@@ -304,18 +362,21 @@ fn network_recovers_after_overlapping_faults() {
     for kind in kinds {
         let line = |when, lasts| {
             let rest = if kind == "frames_corrupted" { "caught=100%" } else { "" };
-            bench::fault(kind, &format!("on=n1 when={when}ms lasts={lasts}ms {rest}"))
+            bench::fault_toml(kind, &format!("on=n1 when={when}ms lasts={lasts}ms {rest}"))
         };
         for (a, b) in [((50, 200), (100, 50)), ((50, 100), (100, 150))] {
             let faults = format!("{}{}", line(a.0, a.1), line(b.0, b.1));
-            let (received, outcome) = run_traffic(DATAGRAM, 3, &faults, 2);
-            let over = span(&outcome).0 + 200_000;
-            let after: Vec<&Received> =
-                received.iter().filter(|h| h.sent > over + MAX_NORMAL_LATENCY).collect();
+            let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &faults, 2);
+            let over = fault_window_us(&outcome).0 + 200_000;
+            let after: Vec<&ReceivedMessage> =
+                received.iter().filter(|h| h.sent_us > over + MAX_NORMAL_LATENCY_US).collect();
             assert!(after.len() > 500, "{kind}: {}", after.len());
-            assert!(after.iter().all(|h| h.intact && h.latency() < MAX_NORMAL_LATENCY), "{kind}");
+            assert!(
+                after.iter().all(|h| h.is_intact && h.latency_us() < MAX_NORMAL_LATENCY_US),
+                "{kind}"
+            );
             let mut of: BTreeMap<(u64, u64), Vec<u64>> = BTreeMap::new();
-            after.iter().for_each(|h| of.entry((h.from, h.to)).or_default().push(h.number));
+            after.iter().for_each(|h| of.entry((h.from, h.to)).or_default().push(h.sequence));
             assert_eq!(of.len(), 6, "{kind}: a link delivers nothing");
             for numbers in of.values_mut() {
                 numbers.sort_unstable();
@@ -327,7 +388,7 @@ fn network_recovers_after_overlapping_faults() {
 
 /// All kinds together, with random parameters. All corruption is caught, because the test node
 /// would trust corrupt data.
-const ALL: &str = r#"
+const ALL_LINK_FAULTS: &str = r#"
 frames_duplicated share=1%..60% within=1ms..100ms direction=both|out|in
 frames_reordered share=1%..60% by=1ms..100ms
 frames_corrupted share=1%..20% caught=100%
@@ -348,12 +409,12 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let lines = faults("when=0ms..500ms lasts=10ms..200ms times=1..2", ALL);
-        let (registry, _) = registry(SHORT);
-        let scenario = IDLE_SCENARIO.scenario(registry, &lines);
+        let lines = faults_toml("when=0ms..500ms lasts=10ms..200ms times=1..2", ALL_LINK_FAULTS);
+        let (registry, _) = traffic_registry(RECONNECTING_TRAFFIC);
+        let scenario = IDLE_SCENARIO.build(registry, &lines);
         let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
         let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 12);
-        prop_assert_eq!(effects(&again), effects(&drawn));
+        prop_assert_eq!(total_effects(&again), total_effects(&drawn));
         prop_assert_eq!(again.digest, drawn.digest);
     }
 }

@@ -8,20 +8,20 @@ use std::time::Duration;
 use host::{Host, Mono, Work};
 use proptest::prelude::*;
 use seed::history::Trace;
-use seed::outcome::{Line, Outcome};
+use seed::outcome::{Outcome, RunTraceLine};
 use seed::registry::Registry;
 use seed::run::{Options, run};
 
 use crate::bench::{
-    Recorder, SAMPLING_SCENARIO, TestScenario, fault, faults, ms, recorded, recording_registry,
-    registry, replay_saved_plan, run_expecting_pass,
+    Recorder, SAMPLING_SCENARIO, TestScenario, fault_toml, faults_toml, ms, recorded,
+    recording_registry, registry_with_node, replay_saved_plan, run_expecting_pass,
 };
 
 const MB: u64 = 1_000_000;
 
 /// A small machine under .NET: a full collection is due at 50 MB, and takes 2 ms for each million bytes of
 /// large objects.
-const DOTNET: &[(&str, &str)] = &[
+const DOTNET_PROFILE: &[(&str, &str)] = &[
     ("memory_collector", "dotnet_server"),
     ("memory_limit", "200MB"),
     ("memory_heap_limit", "100MB"),
@@ -33,21 +33,29 @@ const DOTNET: &[(&str, &str)] = &[
     ("cost.toy.base", "20ms"),
 ];
 
-fn machine<'a>(constants: &'a [(&'a str, &'a str)]) -> TestScenario<'a> {
-    TestScenario { times: "duration = \"2s\"\nsettle = \"300ms\"", constants, ..SAMPLING_SCENARIO }
+fn scenario_with_profile<'a>(profile_overrides: &'a [(&'a str, &'a str)]) -> TestScenario<'a> {
+    TestScenario {
+        durations_toml: "duration = \"2s\"\nsettle = \"300ms\"",
+        profile_overrides,
+        ..SAMPLING_SCENARIO
+    }
 }
 
-fn outcome(
+fn run_traced(
     registry: &'static Registry,
     constants: &[(&str, &str)],
     faults: &str,
     seed: u64,
 ) -> Outcome {
     let options = Options { trace: Trace::Full, ..Options::seed(seed) };
-    run_expecting_pass(&machine(constants).scenario(registry, faults), registry, &options)
+    run_expecting_pass(
+        &scenario_with_profile(constants).build(registry, faults),
+        registry,
+        &options,
+    )
 }
 
-fn events<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a Line> {
+fn trace_events<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a RunTraceLine> {
     outcome.trace.iter().filter(|line| line.host == host && line.word == word).collect()
 }
 
@@ -60,7 +68,7 @@ fn record_duration(samples: &Samples, host: &Host, what: &'static str, from: Mon
     samples.lock().unwrap().push((host.name().to_string(), what, took));
 }
 
-fn values(samples: &Samples, host: &str, what: &str) -> Vec<u64> {
+fn sample_values(samples: &Samples, host: &str, what: &str) -> Vec<u64> {
     let of = recorded(samples).into_iter().filter(|s| s.0 == host && s.1 == what);
     of.map(|s| s.2).collect()
 }
@@ -91,29 +99,33 @@ fn spawn_background_tasks(host: &Host, samples: &Samples) {
 
 /// How a node handles its buffers of a million bytes.
 #[derive(Clone, Copy, PartialEq)]
-enum Buffers {
+enum BufferStrategy {
     /// A new one for every request.
-    Fresh,
+    FreshPerRequest,
     /// The same one for all.
     Pooled,
     /// A new one for every request, with a forced collection after every tenth.
-    Collected,
+    FreshWithForcedGc,
 }
 
 /// n1 serves a request every 5 ms. All hosts run the heartbeat and the worker.
-async fn server(host: Host, buffers: Buffers, samples: Samples) -> std::io::Result<()> {
+async fn allocating_server(
+    host: Host,
+    buffers: BufferStrategy,
+    samples: Samples,
+) -> std::io::Result<()> {
     spawn_background_tasks(&host, &samples);
     let memory = host.memory();
-    let _pool = memory.claim("pool", MB)?;
+    let _pool = memory.reserve("pool", MB)?;
     for n in 1.. {
         host.clock().sleep(ms(5)).await;
         if host.name() != "n1" {
             continue;
         }
-        if buffers != Buffers::Pooled {
-            memory.allocate("request", MB)?;
+        if buffers != BufferStrategy::Pooled {
+            memory.allocate_transient("request", MB)?;
         }
-        if buffers == Buffers::Collected && n % 10 == 0 {
+        if buffers == BufferStrategy::FreshWithForcedGc && n % 10 == 0 {
             memory.collect().await;
         }
         samples.lock().unwrap().push(("n1".into(), "held", memory.used()));
@@ -121,45 +133,46 @@ async fn server(host: Host, buffers: Buffers, samples: Samples) -> std::io::Resu
     Ok(())
 }
 
-fn run_server(buffers: Buffers, faults: &str) -> (Outcome, Samples) {
+fn run_server(buffers: BufferStrategy, faults: &str) -> (Outcome, Samples) {
     let (registry, samples) =
-        recording_registry(move |host, samples| server(host, buffers, samples));
-    (outcome(registry, DOTNET, faults, 1), samples)
+        recording_registry(move |host, samples| allocating_server(host, buffers, samples));
+    (run_traced(registry, DOTNET_PROFILE, faults, 1), samples)
 }
 
 #[test]
 fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
-    let (outcome, samples) = run_server(Buffers::Fresh, "");
-    let collections = events(&outcome, "n1", "collected");
+    let (outcome, samples) = run_server(BufferStrategy::FreshPerRequest, "");
+    let collections = trace_events(&outcome, "n1", "collected");
     assert!(collections.len() >= 3, "{collections:?}");
     // 45 MB of garbage is freed. The 1 MB pool and the runtime's 4 MB remain.
     let expected = "took 185.000 ms, 45 MB freed, 5 MB live";
     assert!(collections[0].text.contains(expected), "{}", collections[0].text);
     // A clock may be off by 50 parts per million.
     let late = |spans: Vec<u64>| spans.iter().filter(|us| **us > 184_980).count();
-    assert_eq!(late(values(&samples, "n1", "beat")), collections.len());
-    let works = values(&samples, "n1", "work");
+    assert_eq!(late(sample_values(&samples, "n1", "beat")), collections.len());
+    let works = sample_values(&samples, "n1", "work");
     // A job in progress keeps its progress and takes longer by the pause. If the worker is idle
     // when the pause starts, no job is prolonged.
     let plain = 19_990..=20_010;
     let longer = 204_980..=205_010;
     assert!(works.iter().all(|us| plain.contains(us) || longer.contains(us)), "{works:?}");
     assert!((1..=collections.len()).contains(&late(works)));
-    assert!(values(&samples, "n2", "beat").iter().all(|us| *us < 6_000));
-    assert!(values(&samples, "n2", "work").iter().all(|us| *us < 21_000));
-    assert!(events(&outcome, "n2", "collected").is_empty());
+    assert!(sample_values(&samples, "n2", "beat").iter().all(|us| *us < 6_000));
+    assert!(sample_values(&samples, "n2", "work").iter().all(|us| *us < 21_000));
+    assert!(trace_events(&outcome, "n2", "collected").is_empty());
 }
 
 #[test]
 fn pooled_buffers_leave_nothing_to_collect_and_early_collections_are_short() {
-    let (_, fresh_samples) = run_server(Buffers::Fresh, "");
-    let (pooled, pooled_samples) = run_server(Buffers::Pooled, "");
-    assert!(events(&pooled, "n1", "collected").is_empty());
-    let max = |samples: &Samples, what| values(samples, "n1", what).into_iter().max().unwrap();
+    let (_, fresh_samples) = run_server(BufferStrategy::FreshPerRequest, "");
+    let (pooled, pooled_samples) = run_server(BufferStrategy::Pooled, "");
+    assert!(trace_events(&pooled, "n1", "collected").is_empty());
+    let max =
+        |samples: &Samples, what| sample_values(samples, "n1", what).into_iter().max().unwrap();
     assert_eq!(max(&pooled_samples, "held"), 5 * MB);
     assert!(max(&pooled_samples, "beat") < 6_000);
-    let (often, collected_samples) = run_server(Buffers::Collected, "");
-    assert!(events(&often, "n1", "collected").len() > 10);
+    let (often, collected_samples) = run_server(BufferStrategy::FreshWithForcedGc, "");
+    assert!(trace_events(&often, "n1", "collected").len() > 10);
     assert!(max(&collected_samples, "held") <= 15 * MB && max(&fresh_samples, "held") > 45 * MB);
     assert!(max(&collected_samples, "beat") < 60_000 && max(&fresh_samples, "beat") > 185_000);
 }
@@ -167,23 +180,24 @@ fn pooled_buffers_leave_nothing_to_collect_and_early_collections_are_short() {
 /// Finds a collection on n1 during the load phase of a run without faults. Returns its index, its
 /// end time (ns), and the time 85 ms before its end, in milliseconds since the load phase began at
 /// 1 s.
-fn collection_under_load() -> (usize, u64, u64) {
-    let (plain, _) = run_server(Buffers::Fresh, "");
-    let ends: Vec<u64> = events(&plain, "n1", "collected").iter().map(|line| line.at).collect();
+fn find_gc_under_load() -> (usize, u64, u64) {
+    let (plain, _) = run_server(BufferStrategy::FreshPerRequest, "");
+    let ends: Vec<u64> =
+        trace_events(&plain, "n1", "collected").iter().map(|line| line.at).collect();
     let which = ends.iter().position(|at| *at > 1_200_000_000).expect("a collection");
     (which, ends[which], ends[which] / 1_000_000 - 1_000 - 85)
 }
 
 #[test]
 fn a_pause_in_the_middle_of_a_collection_prolongs_it() {
-    let (which, end, at) = collection_under_load();
-    let pause = fault("pause", &format!("on=n1 when={at}ms lasts=300ms"));
-    let (paused, samples) = run_server(Buffers::Fresh, &pause);
-    let again = events(&paused, "n1", "collected")[which];
+    let (which, end, at) = find_gc_under_load();
+    let pause = fault_toml("pause", &format!("on=n1 when={at}ms lasts=300ms"));
+    let (paused, samples) = run_server(BufferStrategy::FreshPerRequest, &pause);
+    let again = trace_events(&paused, "n1", "collected")[which];
     // The executor's clock ticks a little with every poll.
     assert!((again.at - end).abs_diff(300_000_000) < 10_000, "{} after {end}", again.at);
     assert!(again.text.contains("took 185.000 ms"), "{}", again.text);
-    let beats = values(&samples, "n1", "beat");
+    let beats = sample_values(&samples, "n1", "beat");
     assert!(beats.iter().any(|us| (485_000..492_000).contains(us)), "{beats:?}");
     // The timeline marks n1 as already paused when the fault starts, and n2 as running.
     let fault_event = paused.trace.iter().find(|line| line.word == "fault").expect("a fault");
@@ -192,15 +206,16 @@ fn a_pause_in_the_middle_of_a_collection_prolongs_it() {
 
 #[test]
 fn crash_during_a_collection_does_not_affect_the_next_boot() {
-    let (which, _, at) = collection_under_load();
+    let (which, _, at) = find_gc_under_load();
     for kind in ["crash", "power_loss"] {
         let rest = format!("on=n1 when={at}ms lasts=20ms");
-        let (crashed, samples) = run_server(Buffers::Fresh, &fault(kind, &rest));
-        let after = events(&crashed, "n1", "collected");
+        let (crashed, samples) =
+            run_server(BufferStrategy::FreshPerRequest, &fault_toml(kind, &rest));
+        let after = trace_events(&crashed, "n1", "collected");
         let next = after[which];
         assert!(next.at > (at + 1_000 + 200) * 1_000_000, "{kind}: {after:?}");
         assert!(next.text.contains(", 45 MB freed"), "{kind}: {after:?}");
-        let works = values(&samples, "n1", "work");
+        let works = sample_values(&samples, "n1", "work");
         assert!(works.iter().filter(|us| **us < 21_000).count() > 20, "{kind}: {works:?}");
     }
 }
@@ -212,61 +227,61 @@ fn oversized_allocation_fails_and_the_node_continues() {
         let refused = |outcome: std::io::Result<host::Reservation>| {
             outcome.err().map(|why| why.kind()) == Some(ErrorKind::OutOfMemory)
         };
-        assert!(refused(memory.claim("image", 61 * MB)), "exceeds the object size limit");
-        let mut table = memory.claim("table", 50 * MB)?;
-        assert!(refused(memory.claim("image", 50 * MB)), "exceeds the heap limit");
-        assert!(table.set(120 * MB).is_err() && table.bytes() == 50 * MB);
-        table.set(10 * MB)?;
-        drop(memory.claim("image", 50 * MB)?);
+        assert!(refused(memory.reserve("image", 61 * MB)), "exceeds the object size limit");
+        let mut table = memory.reserve("table", 50 * MB)?;
+        assert!(refused(memory.reserve("image", 50 * MB)), "exceeds the heap limit");
+        assert!(table.resize(120 * MB).is_err() && table.bytes() == 50 * MB);
+        table.resize(10 * MB)?;
+        drop(memory.reserve("image", 50 * MB)?);
         samples.lock().unwrap().push((host.name().into(), "done", memory.used()));
         std::future::pending::<()>().await;
         Ok(())
     };
     let (registry, samples) = recording_registry(node);
-    let outcome = outcome(registry, DOTNET, "", 1);
-    assert_eq!(values(&samples, "n1", "done"), [64 * MB]);
-    assert!(events(&outcome, "n1", "out_of_memory").is_empty());
+    let outcome = run_traced(registry, DOTNET_PROFILE, "", 1);
+    assert_eq!(sample_values(&samples, "n1", "done"), [64 * MB]);
+    assert!(trace_events(&outcome, "n1", "out_of_memory").is_empty());
 }
 
 #[test]
 fn node_that_exits_on_a_failed_allocation_is_restarted() {
     let node = |host: Host, _| async move {
-        let mut table = host.memory().claim("table", MB)?;
+        let mut table = host.memory().reserve("table", MB)?;
         for n in 2.. {
             host.clock().sleep(ms(10)).await;
-            table.set(n * MB)?;
+            table.resize(n * MB)?;
         }
         Ok(())
     };
-    let mut constants = DOTNET.to_vec();
+    let mut constants = DOTNET_PROFILE.to_vec();
     constants.push(("memory_heap_limit", "20MB"));
-    let outcome = outcome(registry(node), &constants, "", 1);
-    let boots = events(&outcome, "n1", "booted");
-    let ends = events(&outcome, "n1", "exited");
+    let outcome = run_traced(registry_with_node(node), &constants, "", 1);
+    let boots = trace_events(&outcome, "n1", "booted");
+    let ends = trace_events(&outcome, "n1", "exited");
     assert!(boots.len() >= 2 && ends.len() >= 2, "{boots:?} {ends:?}");
     assert!(ends[0].text.contains("do not fit"), "{}", ends[0].text);
 }
 
 /// Grows by 1 MB every 10 ms, and records how far it gets after an allocation fails.
 async fn growing_node(host: Host, samples: Samples) -> std::io::Result<()> {
-    struct DropGuard(Samples);
-    impl Drop for DropGuard {
+    struct DropRecorder(Samples);
+    impl Drop for DropRecorder {
         fn drop(&mut self) {
             self.0.lock().unwrap().push(("n1".into(), "dropped", 0));
         }
     }
     let clock = host.clock();
-    let guard = DropGuard(samples.clone());
+    let guard = DropRecorder(samples.clone());
     drop(host.thread("other").spawn("bystander", async move {
         let _guard = guard;
         loop {
             clock.sleep(ms(5)).await;
         }
     }));
-    let mut table = host.memory().claim("table", MB)?;
+    let mut table = host.memory().reserve("table", MB)?;
     loop {
         host.clock().sleep(ms(10)).await;
-        if host.name() == "n1" && table.set(table.bytes() + MB).is_err() {
+        if host.name() == "n1" && table.resize(table.bytes() + MB).is_err() {
             samples.lock().unwrap().push(("n1".into(), "still uses", host.memory().used()));
             let _ = host.disk().open("late", host::OpenMode::Fresh).await;
             samples.lock().unwrap().push(("n1".into(), "lives on", 0));
@@ -284,22 +299,22 @@ fn process_over_its_limit_is_killed_and_restarted_after_a_second() {
     ];
     for (name, constants) in limits {
         let (registry, samples) = recording_registry(growing_node);
-        let outcome = outcome(registry, constants, "", 1);
-        let ended = events(&outcome, "n1", "out_of_memory");
-        let boots = events(&outcome, "n1", "booted");
+        let outcome = run_traced(registry, constants, "", 1);
+        let ended = trace_events(&outcome, "n1", "out_of_memory");
+        let boots = trace_events(&outcome, "n1", "booted");
         assert!(ended.len() >= 2 && boots.len() >= 2, "{name}: {ended:?}");
         assert!(ended[0].text.contains("out of memory at 31 MB"), "{name}: {}", ended[0].text);
         assert_eq!(ended[0].marks[0], '#', "{name}");
         let down = boots[1].at - ended[0].at;
         assert!(down.abs_diff(1_000_000_000) < 10_000, "{name}: {down}");
-        assert_eq!(values(&samples, "n1", "still uses").first(), Some(&0), "{name}");
-        assert_eq!(values(&samples, "n1", "lives on"), [0; 0], "{name}");
-        assert!(values(&samples, "n1", "dropped").len() >= ended.len(), "{name}");
-        assert!(events(&outcome, "n2", "out_of_memory").is_empty(), "{name}");
+        assert_eq!(sample_values(&samples, "n1", "still uses").first(), Some(&0), "{name}");
+        assert_eq!(sample_values(&samples, "n1", "lives on"), [0; 0], "{name}");
+        assert!(sample_values(&samples, "n1", "dropped").len() >= ended.len(), "{name}");
+        assert!(trace_events(&outcome, "n2", "out_of_memory").is_empty(), "{name}");
     }
 }
 
-const STORM: &str = r#"
+const STORM_FAULTS: &str = r#"
 pause when=0ms..1800ms lasts=1ms..400ms times=1..5
 crash when=0ms..1800ms lasts=1ms..300ms times=1..3
 cpu_steal when=0ms..1500ms lasts=10ms..400ms times=1..3
@@ -315,8 +330,8 @@ async fn leaking_node(host: Host) -> std::io::Result<()> {
         host.clock().sleep(Duration::from_micros(rng.between(100, 9_000))).await;
         let bytes = rng.between(10, 3 * MB);
         match rng.below(8) {
-            0..4 => memory.allocate("request", bytes)?,
-            4..6 => kept.push(memory.claim("table", bytes)?),
+            0..4 => memory.allocate_transient("request", bytes)?,
+            4..6 => kept.push(memory.reserve("table", bytes)?),
             6 => drop(kept.pop()),
             _ => memory.collect().await,
         }
@@ -330,15 +345,15 @@ proptest! {
     fn memory_model_is_deterministic_and_replays(
         seed in 0u64..1_000_000, v8 in any::<bool>(),
     ) {
-        let registry = registry(|host, _| leaking_node(host));
-        let mut constants = DOTNET.to_vec();
+        let registry = registry_with_node(|host, _| leaking_node(host));
+        let mut constants = DOTNET_PROFILE.to_vec();
         constants.push(("memory_young", "2MB"));
         constants.push(("memory_young_pause", "700us"));
         constants.push(("memory_heap_limit", "30MB"));
         if v8 {
             constants.push(("memory_collector", "v8"));
         }
-        let scenario = machine(&constants).scenario(registry, &faults("", STORM));
+        let scenario = scenario_with_profile(&constants).build(registry, &faults_toml("", STORM_FAULTS));
         let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
         let again = run(&scenario, registry, &Options::seed(seed)).unwrap();
         prop_assert_eq!(&again.digest, &drawn.digest);

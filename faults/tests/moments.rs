@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use host::{Host, OpenMode};
-use kernel::shrink::waited;
+use kernel::shrink::infer_event_trigger;
 use seed::Time;
 use seed::history::Trace;
 use seed::outcome::Outcome;
@@ -14,38 +14,40 @@ use seed::registry::Registry;
 use seed::run::{Options, run};
 use seed::scenario::Scenario;
 
-use crate::bench::{CLASS, IDLE_SCENARIO, TestScenario, ms, registry, run_expecting_pass};
+use crate::bench::{
+    IDLE_SCENARIO, TOY_CLASS, TestScenario, ms, registry_with_node, run_expecting_pass,
+};
 
 /// The start of the load phase, in nanoseconds.
-const BOOT: Time = 1_000_000_000;
+const LOAD_START_NS: Time = 1_000_000_000;
 
 /// Repeatedly writes, fsyncs and renames a file.
-async fn save_loop(host: Host) -> std::io::Result<()> {
+async fn fsync_rename_loop(host: Host) -> std::io::Result<()> {
     let disk = host.disk();
     loop {
         let file = disk.open("new", OpenMode::CreateIfMissing).await?;
-        file.append(CLASS, vec![7; 900].into()).await?;
-        file.sync(CLASS).await?;
+        file.append(TOY_CLASS, vec![7; 900].into()).await?;
+        file.sync(TOY_CLASS).await?;
         disk.rename("new", "old").await?;
         disk.sync_dir().await?;
         host.clock().sleep(ms(3)).await;
     }
 }
 
-fn scenario(registry: &Registry, event: &str) -> Arc<Scenario> {
-    let times = "boot = \"1s\"\nduration = \"1s\"\nsettle = \"200ms\"";
+fn crash_on_event_scenario(registry: &Registry, event: &str) -> Arc<Scenario> {
+    let durations_toml = "boot = \"1s\"\nduration = \"1s\"\nsettle = \"200ms\"";
     let crash = format!(
         "[[fault]]\nkind = \"crash\"\non = \"there\"\nlasts = \"100ms\"\n\
          when = {{ event = \"{event}\", nth = \"2..60\", after = \"0ms..1ms\" }}\n"
     );
-    TestScenario { times, ..IDLE_SCENARIO }.scenario(registry, &crash)
+    TestScenario { durations_toml, ..IDLE_SCENARIO }.build(registry, &crash)
 }
 
 #[test]
 fn event_trigger_reproduces_a_timed_fault() {
-    let registry = registry(|host, _| save_loop(host));
+    let registry = registry_with_node(|host, _| fsync_rename_loop(host));
     for (event, seed) in ["synced", "dir_synced", "renamed"].into_iter().zip(3..) {
-        let scenario = scenario(registry, event);
+        let scenario = crash_on_event_scenario(registry, event);
         let replay = |plan: Plan, trace: Trace| -> Outcome {
             let options = Options { plan: Some(plan), trace, ..Options::seed(seed) };
             run_expecting_pass(&scenario, registry, &options)
@@ -55,7 +57,8 @@ fn event_trigger_reproduces_a_timed_fault() {
         let traced = replay(original.plan(), Trace::Full);
         assert_eq!(traced.digest, original.digest, "tracing must not change the run");
         let line = &traced.fired[0];
-        let when = waited(&traced, line, BOOT).expect("a disk event precedes the fault");
+        let when = infer_event_trigger(&traced, line, LOAD_START_NS)
+            .expect("a disk event precedes the fault");
         let with = |when: When| {
             let mut plan = original.plan();
             plan.exact[0].when = Some(when);

@@ -3,22 +3,25 @@
 
 use seed::outcome::Outcome;
 
-use crate::bench::{Timing, echo_and_fsync, effects, fault, outcome, recorded, recording_registry};
+use crate::bench::{
+    IterationTiming, echo_and_fsync, effect_count, fault_toml, recorded, recording_registry,
+    run_sampling_scenario,
+};
 
 /// Runs the nodes under `faults` and returns the outcome and n1's timings in milliseconds.
-fn run_timed(faults: &str) -> (Outcome, Vec<Timing>) {
+fn run_echo_and_fsync(faults: &str) -> (Outcome, Vec<IterationTiming>) {
     let (registry, timings) = recording_registry(echo_and_fsync);
-    let outcome = outcome(registry, faults, 1);
+    let outcome = run_sampling_scenario(registry, faults, 1);
     let in_ms = |(start, answer, sync)| (start / 1_000, answer / 1_000, sync / 1_000);
     (outcome, recorded(&timings).into_iter().map(in_ms).collect())
 }
 
-fn at(on: &str, when: u64, lasts: u64, rest: &str) -> String {
+fn format_fault_params(on: &str, when: u64, lasts: u64, rest: &str) -> String {
     format!("on={on} when={when}ms lasts={lasts}ms {rest}")
 }
 
 /// Returns the round-trip times and the fsync times that exceed 50 ms.
-fn slow(timings: &[Timing]) -> (Vec<u64>, Vec<u64>) {
+fn slow_timings(timings: &[IterationTiming]) -> (Vec<u64>, Vec<u64>) {
     let over = |took: u64| (took > 50).then_some(took);
     let round_trips = timings.iter().filter_map(|asked| over(asked.1)).collect();
     (round_trips, timings.iter().filter_map(|asked| over(asked.2)).collect())
@@ -26,25 +29,30 @@ fn slow(timings: &[Timing]) -> (Vec<u64>, Vec<u64>) {
 
 #[test]
 fn disk_stall_blocks_one_fsync_and_then_recovers() {
-    let (outcome, timings) = run_timed(&fault("disk_stall", &at("n1", 200, 300, "")));
-    let (round_trips, syncs) = slow(&timings);
+    let (outcome, timings) =
+        run_echo_and_fsync(&fault_toml("disk_stall", &format_fault_params("n1", 200, 300, "")));
+    let (round_trips, syncs) = slow_timings(&timings);
     assert!(round_trips.is_empty(), "the network must be unaffected: {round_trips:?}");
     assert!(matches!(syncs[..], [took] if (290..=310).contains(&took)), "{syncs:?}");
-    assert!(effects(&outcome, "disk_stall") >= 1);
-    let (outcome, timings) = run_timed(&fault("disk_stall", &at("n3", 200, 300, "")));
-    assert_eq!(slow(&timings), (vec![], vec![]), "another host's device");
-    assert_eq!(effects(&outcome, "disk_stall"), 0, "n3 does not use its disk");
+    assert!(effect_count(&outcome, "disk_stall") >= 1);
+    let (outcome, timings) =
+        run_echo_and_fsync(&fault_toml("disk_stall", &format_fault_params("n3", 200, 300, "")));
+    assert_eq!(slow_timings(&timings), (vec![], vec![]), "another host's device");
+    assert_eq!(effect_count(&outcome, "disk_stall"), 0, "n3 does not use its disk");
 }
 
 #[test]
 fn stalls_that_overlap_end_with_the_last() {
     for (first, second) in [((200, 300), (400, 300)), ((200, 500), (300, 100))] {
-        let one = fault("disk_stall", &at("n1", first.0, first.1, ""));
-        let two = fault("disk_stall", &at("n1", second.0, second.1, ""));
-        let (outcome, timings) = run_timed(&format!("{one}{two}"));
-        let (_, syncs) = slow(&timings);
+        let one = fault_toml("disk_stall", &format_fault_params("n1", first.0, first.1, ""));
+        let two = fault_toml("disk_stall", &format_fault_params("n1", second.0, second.1, ""));
+        let (outcome, timings) = run_echo_and_fsync(&format!("{one}{two}"));
+        let (_, syncs) = slow_timings(&timings);
         assert!(matches!(syncs[..], [took] if (490..=510).contains(&took)), "{syncs:?}");
-        assert!(effects(&outcome, "disk_stall") >= 2, "each stall must count the blocked fsync");
+        assert!(
+            effect_count(&outcome, "disk_stall") >= 2,
+            "each stall must count the blocked fsync"
+        );
     }
 }
 
@@ -52,28 +60,38 @@ fn stalls_that_overlap_end_with_the_last() {
 fn a_partition_cuts_off_its_side_and_heals() {
     for direction in ["both", "out", "in"] {
         let rest = format!("direction={direction}");
-        let (outcome, timings) = run_timed(&fault("network_partition", &at("n1", 200, 300, &rest)));
-        let (round_trips, syncs) = slow(&timings);
+        let (outcome, timings) = run_echo_and_fsync(&fault_toml(
+            "network_partition",
+            &format_fault_params("n1", 200, 300, &rest),
+        ));
+        let (round_trips, syncs) = slow_timings(&timings);
         // A lost message is retransmitted after 200 ms, and again after a further 400 ms.
         assert!(
             matches!(round_trips[..], [took] if (290..=800).contains(&took)),
             "{round_trips:?}"
         );
         assert!(syncs.is_empty() && timings.last().unwrap().0 > 900, "{direction}: {timings:?}");
-        assert!(effects(&outcome, "network_partition") >= 1, "{direction}");
+        assert!(effect_count(&outcome, "network_partition") >= 1, "{direction}");
     }
-    let (outcome, timings) = run_timed(&fault("network_partition", &at("n3", 200, 300, "")));
-    assert_eq!(slow(&timings), (vec![], vec![]), "n1 and n2 are on one side");
-    assert_eq!(effects(&outcome, "network_partition"), 0, "n3 has no traffic");
+    let (outcome, timings) = run_echo_and_fsync(&fault_toml(
+        "network_partition",
+        &format_fault_params("n3", 200, 300, ""),
+    ));
+    assert_eq!(slow_timings(&timings), (vec![], vec![]), "n1 and n2 are on one side");
+    assert_eq!(effect_count(&outcome, "network_partition"), 0, "n3 has no traffic");
 }
 
 #[test]
 fn partitions_that_overlap_heal_only_what_they_cut() {
-    let one = fault("network_partition", &at("n1", 200, 300, "direction=in"));
-    let two = fault("network_partition", &at("n1,n3", 400, 300, "direction=both"));
-    let (outcome, timings) = run_timed(&format!("{one}{two}"));
-    let (round_trips, _) = slow(&timings);
+    let one = fault_toml("network_partition", &format_fault_params("n1", 200, 300, "direction=in"));
+    let two =
+        fault_toml("network_partition", &format_fault_params("n1,n3", 400, 300, "direction=both"));
+    let (outcome, timings) = run_echo_and_fsync(&format!("{one}{two}"));
+    let (round_trips, _) = slow_timings(&timings);
     assert!(matches!(round_trips[..], [took] if (490..=1_200).contains(&took)), "{round_trips:?}");
     assert!(timings.last().unwrap().1 < 50, "the network must recover");
-    assert!(effects(&outcome, "network_partition") >= 1, "only one message is in flight at a time");
+    assert!(
+        effect_count(&outcome, "network_partition") >= 1,
+        "only one message is in flight at a time"
+    );
 }

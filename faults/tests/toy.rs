@@ -8,12 +8,13 @@ use seed::outcome::Outcome;
 use seed::registry::Registry;
 
 use crate::bench::{
-    CLASS, IDLE_SCENARIO, Recorder, TestScenario, echo_and_fsync, effects, fault, faults, ms,
-    recorded, recording_registry, registry, replay_saved_plan, tolerant_node,
+    IDLE_SCENARIO, Recorder, TOY_CLASS, TestScenario, echo_and_fsync, effect_count, fault_toml,
+    faults_toml, ms, recorded, recording_registry, registry_with_node, replay_saved_plan,
+    tolerant_node,
 };
 
-fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-    IDLE_SCENARIO.outcome(registry, faults, seed)
+fn run_idle_scenario(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
+    IDLE_SCENARIO.run_expecting_pass(registry, faults, seed)
 }
 
 // stop
@@ -42,31 +43,31 @@ fn stoppable_node(shutdown_ms: u64) -> (&'static Registry, Recorder<&'static str
             Ok(())
         }
     };
-    (registry(node), history)
+    (registry_with_node(node), history)
 }
 
-const STOP: &str = "on=n1 when=100ms lasts=200ms";
+const STOP_FAULT_PARAMS: &str = "on=n1 when=100ms lasts=200ms";
 
 #[test]
 fn a_stopped_node_is_booted_when_the_fault_ends() {
     let (registry, history) = stoppable_node(50);
-    let outcome = outcome(registry, &fault("stop", STOP), 1);
+    let outcome = run_idle_scenario(registry, &fault_toml("stop", STOP_FAULT_PARAMS), 1);
     assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
-    assert_eq!(effects(&outcome, "stop"), 1);
+    assert_eq!(effect_count(&outcome, "stop"), 1);
 }
 
 #[test]
 fn a_node_that_stops_slowly_is_booted_as_soon_as_it_has_ended() {
     let (registry, history) = stoppable_node(400);
-    let outcome = outcome(registry, &fault("stop", STOP), 1);
+    let outcome = run_idle_scenario(registry, &fault_toml("stop", STOP_FAULT_PARAMS), 1);
     assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
-    assert_eq!(effects(&outcome, "stop"), 1);
+    assert_eq!(effect_count(&outcome, "stop"), 1);
 }
 
 #[test]
 fn node_still_stopping_at_the_heal_is_restarted_afterwards() {
     let (registry, history) = stoppable_node(920);
-    outcome(registry, &fault("stop", "on=n1 when=100ms"), 1);
+    run_idle_scenario(registry, &fault_toml("stop", "on=n1 when=100ms"), 1);
     assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
 }
 
@@ -75,18 +76,26 @@ fn stops_crashes_and_power_losses_nest() {
     for kind in ["crash", "power_loss", "stop"] {
         // The other fault is nested inside the stop, so the host stays down until the stop ends.
         let (registry, history) = stoppable_node(150);
-        let inner = fault(kind, "on=n1 when=120ms lasts=50ms");
-        let inside = outcome(registry, &format!("{}{inner}", fault("stop", STOP)), 1);
+        let inner = fault_toml(kind, "on=n1 when=120ms lasts=50ms");
+        let inside = run_idle_scenario(
+            registry,
+            &format!("{}{inner}", fault_toml("stop", STOP_FAULT_PARAMS)),
+            1,
+        );
         let (ended, stops) = if kind == "stop" { (1, 1) } else { (0, 0) };
         let history = recorded(&history);
         assert_eq!(history.iter().filter(|s| **s == "ends").count(), ended, "{kind}: {history:?}");
         assert_eq!(history.iter().filter(|s| **s == "boots").count(), 2, "{kind}: {history:?}");
-        assert_eq!(effects(&inside, "stop"), stops, "{kind}");
+        assert_eq!(effect_count(&inside, "stop"), stops, "{kind}");
         // The other fault encloses the stop, so no stop request is sent and the outer fault
         // restarts the host.
         let (registry, history) = stoppable_node(0);
-        let outer = fault(kind, "on=n1 when=50ms lasts=500ms");
-        outcome(registry, &format!("{}{outer}", fault("stop", STOP)), 1);
+        let outer = fault_toml(kind, "on=n1 when=50ms lasts=500ms");
+        run_idle_scenario(
+            registry,
+            &format!("{}{outer}", fault_toml("stop", STOP_FAULT_PARAMS)),
+            1,
+        );
         let boots = recorded(&history).iter().filter(|s| **s == "boots").count();
         assert_eq!(boots, 2, "{kind}: {:?}", recorded(&history));
     }
@@ -95,32 +104,32 @@ fn stops_crashes_and_power_losses_nest() {
 #[test]
 fn a_pause_delays_the_stop_and_nothing_is_lost() {
     let (registry, history) = stoppable_node(10);
-    let pause = fault("pause", "on=n1 when=90ms lasts=400ms");
-    outcome(registry, &format!("{}{pause}", fault("stop", STOP)), 1);
+    let pause = fault_toml("pause", "on=n1 when=90ms lasts=400ms");
+    run_idle_scenario(registry, &format!("{}{pause}", fault_toml("stop", STOP_FAULT_PARAMS)), 1);
     assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
 }
 
 // disk_full
 
-async fn filler(host: Host, recorder: Recorder<(u64, bool)>) -> std::io::Result<()> {
+async fn disk_filling_node(host: Host, recorder: Recorder<(u64, bool)>) -> std::io::Result<()> {
     let clock = host.clock();
     let start = clock.now();
     let file = host.disk().open("data", OpenMode::CreateIfMissing).await?;
     let other = host.disk().open("other", OpenMode::CreateIfMissing).await?;
-    other.append(CLASS, vec![7; 5_000].into()).await?;
+    other.append(TOY_CLASS, vec![7; 5_000].into()).await?;
     loop {
         let before = file.len().await?;
-        let outcome = file.append(CLASS, vec![1; 1_000].into()).await;
+        let outcome = file.append(TOY_CLASS, vec![1; 1_000].into()).await;
         let at = clock.now().since(start).as_millis() as u64;
         if let Err(why) = &outcome {
             assert_eq!(why.kind(), std::io::ErrorKind::StorageFull);
             assert_eq!(file.len().await?, before, "a rejected append changed the file");
             // Overwriting in place needs no space, and truncating frees space.
             let rest = other.len().await? - 10;
-            other.write_at(CLASS, vec![(0, vec![8; rest as usize].into())]).await?;
-            file.sync(CLASS).await?;
+            other.write_at(TOY_CLASS, vec![(0, vec![8; rest as usize].into())]).await?;
+            file.sync(TOY_CLASS).await?;
             other.truncate(rest).await?;
-            file.append(CLASS, vec![2; 10].into()).await?;
+            file.append(TOY_CLASS, vec![2; 10].into()).await?;
             file.truncate(before).await?;
         }
         if host.name() == "n1" {
@@ -132,13 +141,14 @@ async fn filler(host: Host, recorder: Recorder<(u64, bool)>) -> std::io::Result<
 
 #[test]
 fn full_disk_rejects_writes_and_recovers() {
-    let (registry, history) = recording_registry(filler);
-    let first = fault("disk_full", "on=n1 when=300ms lasts=300ms");
+    let (registry, history) = recording_registry(disk_filling_node);
+    let first = fault_toml("disk_full", "on=n1 when=300ms lasts=300ms");
     let second = "on=n1 when=500ms lasts=200ms leaves=3KB";
-    let outcome = outcome(registry, &format!("{first}{}", fault("disk_full", second)), 1);
+    let outcome =
+        run_idle_scenario(registry, &format!("{first}{}", fault_toml("disk_full", second)), 1);
     let refused: Vec<u64> =
         recorded(&history).into_iter().filter(|(_, ok)| !ok).map(|(at, _)| at).collect();
-    assert_eq!(effects(&outcome, "disk_full"), refused.len() as u64);
+    assert_eq!(effect_count(&outcome, "disk_full"), refused.len() as u64);
     let first = refused[0];
     let last = refused[refused.len() - 1];
     // The node's times are offset from the load phase by the boot, so compare only their range.
@@ -150,7 +160,7 @@ fn full_disk_rejects_writes_and_recovers() {
 
 /// Repeatedly sleeps for 10 ms. The number of sleeps that finish in a given virtual time measures
 /// the clock's rate. No sleep may end early by its own clock.
-async fn sleeper(host: Host, recorder: Recorder<(String, u64, i64)>) -> std::io::Result<()> {
+async fn sleeping_node(host: Host, recorder: Recorder<(String, u64, i64)>) -> std::io::Result<()> {
     let clock = host.clock();
     let origin = (clock.now(), clock.wall());
     let mut rings = 0;
@@ -158,7 +168,7 @@ async fn sleeper(host: Host, recorder: Recorder<(String, u64, i64)>) -> std::io:
     loop {
         let due = clock.now() + ms(10);
         alarm.set(due);
-        alarm.ring().await;
+        alarm.wait().await;
         assert!(clock.now() >= due, "an alarm rang early");
         assert!(clock.now().since(due) < ms(1), "an alarm rang late");
         rings += 1;
@@ -169,8 +179,8 @@ async fn sleeper(host: Host, recorder: Recorder<(String, u64, i64)>) -> std::io:
 }
 
 fn run_sleepers(faults: &str, seed: u64) -> (Outcome, u64, u64, Vec<i64>) {
-    let (registry, history) = recording_registry(sleeper);
-    let outcome = outcome(registry, faults, seed);
+    let (registry, history) = recording_registry(sleeping_node);
+    let outcome = run_idle_scenario(registry, faults, seed);
     let history = recorded(&history);
     let rings = |name: &str| history.iter().filter(|s| s.0 == name).count() as u64;
     let steps = history.iter().filter(|s| s.0 == "n1").map(|s| s.2).collect();
@@ -181,10 +191,10 @@ fn run_sleepers(faults: &str, seed: u64) -> (Outcome, u64, u64, Vec<i64>) {
 fn alarms_follow_a_clock_that_drifts() {
     for (direction, fast) in [("fast", true), ("slow", false)] {
         let rest = format!("on=n1 when=0ms lasts=800ms by=40% direction={direction}");
-        let (outcome, drifting, reference, _) = run_sleepers(&fault("clock_drift", &rest), 1);
+        let (outcome, drifting, reference, _) = run_sleepers(&fault_toml("clock_drift", &rest), 1);
         // Each of the 48 to 112 alarms reads the clock five to nine times, including reads to set
         // its timer.
-        let effect_count = effects(&outcome, "clock_drift");
+        let effect_count = effect_count(&outcome, "clock_drift");
         assert!((250..1_200).contains(&effect_count), "{direction}: {effect_count}");
         // A drift of 40% over 800 ms gives 32 more or fewer alarms.
         let difference = drifting as i64 - reference as i64;
@@ -196,23 +206,23 @@ fn alarms_follow_a_clock_that_drifts() {
 #[test]
 fn the_wall_clock_steps_and_steps_back() {
     let rest = "on=n1 when=300ms lasts=300ms by=2s direction=backwards";
-    let (outcome, _, _, steps) = run_sleepers(&fault("clock_step", rest), 1);
+    let (outcome, _, _, steps) = run_sleepers(&fault_toml("clock_step", rest), 1);
     let off = steps.iter().filter(|s| **s != 0).count() as u64;
     assert!(steps.iter().all(|s| *s == 0 || *s == -2_000_000_000), "{steps:?}");
-    assert_eq!(effects(&outcome, "clock_step"), off);
+    assert_eq!(effect_count(&outcome, "clock_step"), off);
     assert!(off > 20 && steps.last() == Some(&0) && steps.first() == Some(&0), "{steps:?}");
 }
 
 // Links and devices.
 
 /// Links with a constant latency, so that a slow round trip is a fault's effect and not the tail of a distribution.
-const STEADY_LINKS: TestScenario<'_> =
-    TestScenario { constants: &[("link_latency", "p0 60us, p100 60us")], ..IDLE_SCENARIO };
+const FIXED_LATENCY_SCENARIO: TestScenario<'_> =
+    TestScenario { profile_overrides: &[("link_latency", "p0 60us, p100 60us")], ..IDLE_SCENARIO };
 
 /// Returns the outcome, the longest (round trip, fsync) times, and the last such pair.
-fn run_timed(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
+fn run_echo_and_fsync(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
     let (registry, history) = recording_registry(echo_and_fsync);
-    let outcome = STEADY_LINKS.outcome(registry, faults, seed);
+    let outcome = FIXED_LATENCY_SCENARIO.run_expecting_pass(registry, faults, seed);
     let history = recorded(&history);
     let worst =
         (history.iter().map(|s| s.1).max().unwrap(), history.iter().map(|s| s.2).max().unwrap());
@@ -222,17 +232,17 @@ fn run_timed(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
 
 #[test]
 fn slow_link_adds_its_delay_and_recovers() {
-    let (_, baseline, _) = run_timed("", 1);
+    let (_, baseline, _) = run_echo_and_fsync("", 1);
     let rest = "on=n1 when=100ms lasts=500ms adds=30ms";
     for (direction, added) in [("both", 60_000), ("out", 30_000), ("in", 30_000)] {
-        let line = fault("link_slow", &format!("{rest} direction={direction}"));
-        let (outcome, worst, last) = run_timed(&line, 1);
+        let line = fault_toml("link_slow", &format!("{rest} direction={direction}"));
+        let (outcome, worst, last) = run_echo_and_fsync(&line, 1);
         assert!(worst.0 >= added && worst.0 < added + 2 * baseline.0, "{direction}: {worst:?}");
         assert!(last.0 < 2 * baseline.0, "{direction}: {last:?}");
-        assert!(effects(&outcome, "link_slow") > 5, "{direction}");
+        assert!(effect_count(&outcome, "link_slow") > 5, "{direction}");
     }
-    let clients = fault("link_slow", &format!("{rest} direction=both others=clients"));
-    assert_eq!(run_timed(&clients, 1).1, baseline, "links to clients carry no traffic");
+    let clients = fault_toml("link_slow", &format!("{rest} direction=both others=clients"));
+    assert_eq!(run_echo_and_fsync(&clients, 1).1, baseline, "links to clients carry no traffic");
 }
 
 #[test]
@@ -241,9 +251,9 @@ fn lossy_link_delays_streams_and_recovers() {
     let mut lost = 0;
     let mut baseline = 0;
     for seed in 0..8 {
-        let (outcome, worst, last) = run_timed(&fault("link_lossy", rest), seed);
-        lost += effects(&outcome, "link_lossy");
-        baseline = baseline.max(run_timed("", seed).1.0);
+        let (outcome, worst, last) = run_echo_and_fsync(&fault_toml("link_lossy", rest), seed);
+        lost += effect_count(&outcome, "link_lossy");
+        baseline = baseline.max(run_echo_and_fsync("", seed).1.0);
         // One loss costs the 200 ms retransmission timeout. A message lost three times would not
         // arrive in time.
         assert!(worst.0 < 10 * baseline || worst.0 >= 200_000, "seed {seed}: {worst:?}");
@@ -255,17 +265,17 @@ fn lossy_link_delays_streams_and_recovers() {
 #[test]
 fn slow_disk_delays_fsyncs_and_recovers() {
     let rest = "on=n1 when=100ms lasts=500ms factor=50";
-    let (outcome, worst, last) = run_timed(&fault("disk_slow", rest), 1);
-    let (_, baseline, _) = run_timed("", 1);
+    let (outcome, worst, last) = run_echo_and_fsync(&fault_toml("disk_slow", rest), 1);
+    let (_, baseline, _) = run_echo_and_fsync("", 1);
     assert!(worst.1 > 5 * baseline.1, "{worst:?} {baseline:?}");
     assert!(last.1 < 3 * baseline.1, "{last:?}");
-    assert!(effects(&outcome, "disk_slow") > 1);
+    assert!(effect_count(&outcome, "disk_slow") > 1);
 }
 
 // Plans.
 
 /// The faults of this file together, with random parameters.
-const ALL: &str = r#"
+const ALL_FAULTS: &str = r#"
 stop on=one lasts=10ms..300ms
 link_slow on=minority adds=1ms..50ms direction=both|out|in others=nodes|clients|all lasts=10ms..500ms
 link_lossy loss=1%..30% lasts=10ms..500ms
@@ -280,10 +290,10 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let registry = registry(tolerant_node);
-        let lines = faults("when=0ms..800ms times=1..3", ALL);
-        let drawn = outcome(registry, &lines, seed);
-        let scenario = IDLE_SCENARIO.scenario(registry, &lines);
+        let registry = registry_with_node(tolerant_node);
+        let lines = faults_toml("when=0ms..800ms times=1..3", ALL_FAULTS);
+        let drawn = run_idle_scenario(registry, &lines, seed);
+        let scenario = IDLE_SCENARIO.build(registry, &lines);
         let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 6);
         prop_assert_eq!(&again.fired.iter().map(|f| &f.params).collect::<Vec<_>>(),
             &drawn.fired.iter().map(|f| &f.params).collect::<Vec<_>>());

@@ -11,12 +11,12 @@ use clap::{Args, Command, Subcommand, ValueEnum};
 use host::unit::parse_duration;
 
 use super::man::Man;
-use super::{NODES, NodeType};
+use super::{NODE_TYPES, NodeType};
 
 const ABOUT: &str = "Runs the same node code as the simulator, on real sockets and a real disk, and sends \
      requests to a store";
 
-const EXAMPLES: &str = "\
+const HELP_EXAMPLES: &str = "\
 Examples:
   cargo real store --config n1.toml
   cargo real put --config n1.toml greeting hello
@@ -57,7 +57,7 @@ still be; 6 `no answer`: a read (get, range, status) got no response; 64 usage e
 
 /// The flags of a node command.
 #[derive(Debug, Args)]
-pub struct Serve {
+pub struct ServeArgs {
     /// Read the members, data directory and settings from this file
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -92,12 +92,12 @@ pub struct ClientOptions {
     pub within: Duration,
     /// The output format
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// The output format of a client command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub enum OutputFormat {
     /// Plain text; `get` writes the raw value.
     Human,
     /// One JSON object.
@@ -213,25 +213,25 @@ pub enum ClientCommand {
 }
 
 /// Builds the command-line definition.
-pub fn command() -> Command {
+pub fn build_cli() -> Command {
     // Cargo sets this variable for the programs that it runs.
     let under_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
     let program = if under_cargo { "cargo real" } else { "wavetank-node" };
     let base = Command::new(program)
         .bin_name(program)
         .version(env!("CARGO_PKG_VERSION"))
-        .after_help(EXAMPLES.replace("cargo real", program))
+        .after_help(HELP_EXAMPLES.replace("cargo real", program))
         .subcommand_required(true);
     // Derived subcommands overwrite `about` with their doc comment, so set `ABOUT` last.
     let cli = ClientCommand::augment_subcommands(base)
         .mut_subcommands(|subcommand| subcommand.after_help(CLIENT_HELP));
     let cli = Man::augment_subcommands(cli).about(ABOUT);
-    NODES.iter().fold(cli, |command, node| command.subcommand(node_command(node)))
+    NODE_TYPES.iter().fold(cli, |command, node| command.subcommand(build_node_subcommand(node)))
 }
 
-fn node_command(node: &NodeType) -> Command {
+fn build_node_subcommand(node: &NodeType) -> Command {
     let mut help = format!("{SERVE_HELP}\n\nSettings:\n");
-    for field in (node.fields)() {
+    for field in (node.setting_fields)() {
         let allowed = match field.allowed {
             "" => String::new(),
             range => format!("   # {}", range.replace("..", " to ").replace('|', ", ")),
@@ -239,7 +239,7 @@ fn node_command(node: &NodeType) -> Command {
         help +=
             &format!("  {} = \"{}\"{allowed}\n      {}\n", field.name, field.default, field.about);
     }
-    Serve::augment_args(Command::new(node.name)).about(node.about).after_help(help)
+    ServeArgs::augment_args(Command::new(node.name)).about(node.help_summary).after_help(help)
 }
 
 fn parse_setting(text: &str) -> Result<(String, String), String> {
@@ -266,9 +266,9 @@ mod tests {
 
     #[test]
     fn commands_are_valid_and_document_exit_codes_and_logging() {
-        command().debug_assert();
+        build_cli().debug_assert();
         let man = |sub: &Command| Man::has_subcommand(sub.get_name());
-        for sub in command().get_subcommands_mut().filter(|sub| !man(sub)) {
+        for sub in build_cli().get_subcommands_mut().filter(|sub| !man(sub)) {
             let help = sub.render_help().to_string();
             for expected in ["Exit codes: 0", "WAVETANK_LOG"] {
                 assert!(help.contains(expected), "{}: {expected}", sub.get_name());
@@ -278,10 +278,10 @@ mod tests {
 
     #[test]
     fn help_describes_each_node_type() {
-        let help = command().render_help().to_string();
+        let help = build_cli().render_help().to_string();
         assert!(help.starts_with(&ABOUT[..40]), "{help}");
-        for node in NODES {
-            assert!(help.contains(node.about), "{help}");
+        for node in NODE_TYPES {
+            assert!(help.contains(node.help_summary), "{help}");
         }
     }
 
@@ -289,7 +289,7 @@ mod tests {
     fn typo_gets_closest_name_as_suggestion() {
         let error_for = |args: &[&str]| {
             let argv = [&["cargo real"], args].concat();
-            command().try_get_matches_from(argv).unwrap_err().to_string()
+            build_cli().try_get_matches_from(argv).unwrap_err().to_string()
         };
         assert!(error_for(&["sttus"]).contains("'status'"));
         assert!(error_for(&["stor"]).contains("'store'"));

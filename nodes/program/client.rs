@@ -18,20 +18,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::real::Machine;
 use host::{Addr, Host, Member, Members};
-use store::client::{Client, NO_REPLY};
+use store::client::{Client, REASON_NO_REPLY};
 
 use super::args::{ClientCommand, ClientOptions, ValueSource};
 use super::output::{self, CommandResult, StatusResult};
-use super::{Failure, file, members, print_stderr};
+use super::{CliError, file, members, print_stderr};
 
 /// Maximum size of a value read from a file or stdin. The store's own limit is lower.
-const VALUE_MAX: u64 = 64 << 20;
+const VALUE_BYTES_MAX: u64 = 64 << 20;
 
 /// Timeout for discovering the members' ids and addresses. After it, the command is sent anyway.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs a client command, prints its result and returns the exit code.
-pub fn run(ask: ClientCommand) -> Result<ExitCode, Failure> {
+pub fn run_client_command(ask: ClientCommand) -> Result<ExitCode, CliError> {
     match ask {
         ClientCommand::Put { key, value, whom: options } => {
             let value = read_value(value)?;
@@ -62,16 +62,16 @@ pub fn run(ask: ClientCommand) -> Result<ExitCode, Failure> {
         }
         ClientCommand::Transfer { to, whom: options } => {
             run_operation(&options, "transfer", move |mut client, within| async move {
-                client.transfer(to, within).await.into()
+                client.transfer_leadership(to, within).await.into()
             })
         }
         ClientCommand::Members(subcommand) => {
             let (change, options) = subcommand.into_parts();
             run_operation(&options, "members", move |mut client, within| async move {
-                members::perform(&mut client, change, within).await
+                members::run_membership_change(&mut client, change, within).await
             })
         }
-        ClientCommand::Status { whom: options } => status(&options),
+        ClientCommand::Status { whom: options } => run_status_command(&options),
     }
 }
 
@@ -80,10 +80,10 @@ fn run_operation<T: Future<Output = CommandResult> + Send + 'static>(
     options: &ClientOptions,
     command: &'static str,
     perform: impl FnOnce(Client, Duration) -> T,
-) -> Result<ExitCode, Failure> {
-    let mut members = file::members(options)?;
+) -> Result<ExitCode, CliError> {
+    let mut members = file::members_for_client(options)?;
     let within = options.within;
-    let machine = Machine::diskless("client").start().map_err(start_failure)?;
+    let machine = Machine::diskless("client").start().map_err(client_start_failure)?;
     if options.config.is_none() {
         let statuses = query_statuses(&machine, &members, within.min(DISCOVERY_TIMEOUT))?;
         let others =
@@ -97,9 +97,9 @@ fn run_operation<T: Future<Output = CommandResult> + Send + 'static>(
     host.thread("main").spawn("ask", async move {
         let _ = tx.send(operation.await);
     });
-    let result = rx.recv().map_err(|_| panicked(&machine))?;
+    let result = rx.recv().map_err(|_| client_panic_failure(&machine))?;
     let code = output::print_result(command, &result, options.format)?;
-    if result.why() == Some(NO_REPLY) {
+    if result.failure_reason() == Some(REASON_NO_REPLY) {
         for statuses in query_statuses(&machine, &members, DISCOVERY_TIMEOUT)? {
             statuses.err().into_iter().for_each(|why| print_stderr(format_args!("  {why}")));
         }
@@ -108,10 +108,10 @@ fn run_operation<T: Future<Output = CommandResult> + Send + 'static>(
 }
 
 /// Prints the status of each member.
-fn status(options: &ClientOptions) -> Result<ExitCode, Failure> {
-    let members = file::members(options)?;
+fn run_status_command(options: &ClientOptions) -> Result<ExitCode, CliError> {
+    let members = file::members_for_client(options)?;
     let within = options.within;
-    let machine = Machine::diskless("client").start().map_err(start_failure)?;
+    let machine = Machine::diskless("client").start().map_err(client_start_failure)?;
     let statuses = query_statuses(&machine, &members, within)?;
     output::print_status(&members, options.config.as_deref(), &statuses, options.format)
 }
@@ -122,7 +122,7 @@ fn query_statuses(
     machine: &Machine,
     members: &Members,
     within: Duration,
-) -> Result<Vec<StatusResult>, Failure> {
+) -> Result<Vec<StatusResult>, CliError> {
     let host = machine.host();
     let query_one = |at: usize| {
         let (tx, rx) = mpsc::channel();
@@ -140,7 +140,7 @@ fn query_statuses(
     let receivers: Vec<mpsc::Receiver<StatusResult>> =
         (0..members.all.len()).map(query_one).collect();
     let statuses: Result<Vec<_>, _> = receivers.iter().map(mpsc::Receiver::recv).collect();
-    statuses.map_err(|_| panicked(machine))
+    statuses.map_err(|_| client_panic_failure(machine))
 }
 
 /// Fetches the members' client addresses from the first node that responded. Returns an empty list
@@ -195,34 +195,37 @@ fn random_client_id(host: &Host) -> u64 {
     host.rng("client", 0).bits()
 }
 
-fn read_value(value: ValueSource) -> Result<Bytes, Failure> {
+fn read_value(value: ValueSource) -> Result<Bytes, CliError> {
     let (name, source): (String, Box<dyn Read>) = match (value.value_file, value.value) {
         (Some(path), _) => {
             let name = path.display().to_string();
             let file = std::fs::File::open(&path);
-            let file = file.map_err(|why| Failure::io(format!("{name}: {why}")))?;
+            let file = file.map_err(|why| CliError::io(format!("{name}: {why}")))?;
             (name, Box::new(file))
         }
         (None, Some(text)) if text != "-" => return Ok(text.into()),
         (None, _) => ("stdin".to_string(), Box::new(io::stdin())),
     };
     let mut bytes = Vec::new();
-    let read = source.take(VALUE_MAX + 1).read_to_end(&mut bytes);
-    read.map_err(|why| Failure::io(format!("{name}: {why}")))?;
-    if bytes.len() as u64 > VALUE_MAX {
-        return Err(Failure::usage(format!(
-            "{name} is larger than the limit of {VALUE_MAX} bytes"
+    let read = source.take(VALUE_BYTES_MAX + 1).read_to_end(&mut bytes);
+    read.map_err(|why| CliError::io(format!("{name}: {why}")))?;
+    if bytes.len() as u64 > VALUE_BYTES_MAX {
+        return Err(CliError::usage(format!(
+            "{name} is larger than the limit of {VALUE_BYTES_MAX} bytes"
         )));
     }
     Ok(bytes.into())
 }
 
-fn start_failure(why: io::Error) -> Failure {
-    Failure::io(format!("cannot start the client: {why}"))
+fn client_start_failure(why: io::Error) -> CliError {
+    CliError::io(format!("cannot start the client: {why}"))
 }
 
-fn panicked(machine: &Machine) -> Failure {
-    Failure { code: 3, text: format!("the client panicked: {}", machine.panics().join("; ")) }
+fn client_panic_failure(machine: &Machine) -> CliError {
+    CliError {
+        exit_code: 3,
+        message: format!("the client panicked: {}", machine.panics().join("; ")),
+    }
 }
 
 #[cfg(test)]

@@ -8,78 +8,89 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use host::doc::{Doc, Problem, Reader};
-use host::settings::Field;
+use host::doc::{Problem, SettingsReader, TomlDoc};
+use host::settings::SettingField;
 use host::text::{self, ReadError};
 use host::{Addr, Member, Members};
 
-use super::args::{ClientOptions, Serve};
-use super::{Config, Failure, NODES, NodeType};
+use super::args::{ClientOptions, ServeArgs};
+use super::{CliError, DynNodeConfig, NODE_TYPES, NodeType};
 
 /// Everything needed to start a node.
 pub struct NodeSpec {
-    pub(super) node: &'static NodeType,
-    pub(super) config: Box<dyn Config>,
+    pub(super) node_type: &'static NodeType,
+    pub(super) config: Box<dyn DynNodeConfig>,
     pub(super) members: Members,
-    pub(super) data: PathBuf,
+    pub(super) data_dir: PathBuf,
 }
 
 /// The contents of a config file, other than `[config]`.
 #[derive(Default)]
-struct FileContents {
+struct ConfigFileContents {
     me: Option<u64>,
-    data: Option<PathBuf>,
+    data_dir: Option<PathBuf>,
     members: Vec<Member>,
 }
 
 /// Merges the flags and the config file, and validates the result.
-pub fn node_spec(node: &'static NodeType, flags: &Serve) -> Result<NodeSpec, Failure> {
+pub fn build_node_spec(
+    node_type: &'static NodeType,
+    flags: &ServeArgs,
+) -> Result<NodeSpec, CliError> {
     let file_doc = match &flags.config {
-        Some(path) => load_document(path)?,
-        None => Doc::default(),
+        Some(path) => load_config_doc(path)?,
+        None => TomlDoc::default(),
     };
     let mut doc = file_doc.clone();
     for (key, value) in &flags.sets {
         doc.set(&format!("config.{key}"), value);
     }
-    let mut config = (node.config)();
-    let contents = read(&doc, flags.config.as_deref(), &(node.fields)(), config.as_mut())?;
-    config.validate().map_err(|why| settings_conflict(node, &file_doc, flags, &why))?;
+    let mut config = (node_type.default_config)();
+    let contents = read_config_doc(
+        &doc,
+        flags.config.as_deref(),
+        &(node_type.setting_fields)(),
+        config.as_mut(),
+    )?;
+    config.validate().map_err(|why| settings_conflict_error(node_type, &file_doc, flags, &why))?;
     let flag_members = members_from_flags(&flags.peers, &flags.clients)?;
     let from_flags = !flag_members.is_empty();
     let all = if from_flags { flag_members } else { contents.members };
     if all.is_empty() {
         if let Some(path) = &flags.config {
-            return Err(no_members(path));
+            return Err(no_members_error(path));
         }
         let text = "no members given; pass --config FILE, or --peers and --clients";
-        return Err(Failure::usage(text));
+        return Err(CliError::usage(text));
     }
     let me = flags
         .me
         .or(contents.me)
-        .ok_or_else(|| Failure::usage("no member id given; pass --me N"))?;
+        .ok_or_else(|| CliError::usage("no member id given; pass --me N"))?;
     let members = Members { me, all };
     if members.get(me).is_none() {
         let text = format!("there is no member {me}; valid ids are 1 to {}", members.all.len());
-        return Err(invalid_value(flags, flags.me.is_some(), &text));
+        return Err(invalid_value_error(flags, flags.me.is_some(), &text));
     }
-    if node.advertises_addresses {
+    if node_type.advertises_addresses {
         check_advertised_addresses(&members.all)
-            .map_err(|why| invalid_value(flags, from_flags, &why))?;
+            .map_err(|why| invalid_value_error(flags, from_flags, &why))?;
     }
     // A shell does not expand `--data=~/n1`.
     let data = flags.data.as_deref().map(|path| expand_home(path, std::env::home_dir()));
-    let data = data.transpose().map_err(Failure::usage)?.or(contents.data);
-    let data = data.ok_or_else(|| Failure::usage("no data directory given; pass --data DIR"))?;
-    Ok(NodeSpec { node, config, members, data })
+    let data = data.transpose().map_err(CliError::usage)?.or(contents.data_dir);
+    let data_dir =
+        data.ok_or_else(|| CliError::usage("no data directory given; pass --data DIR"))?;
+    Ok(NodeSpec { node_type, config, members, data_dir })
 }
 
 /// Returns a usage error if the invalid value came from a flag, and a config file error otherwise.
-fn invalid_value(flags: &Serve, from_flags: bool, text: &str) -> Failure {
+fn invalid_value_error(flags: &ServeArgs, from_flags: bool, text: &str) -> CliError {
     match &flags.config {
-        Some(path) if !from_flags => Failure::bad_file(format!("{}: {text}", path.display())),
-        _ => Failure::usage(text),
+        Some(path) if !from_flags => {
+            CliError::bad_config_file(format!("{}: {text}", path.display()))
+        }
+        _ => CliError::usage(text),
     }
 }
 
@@ -102,42 +113,57 @@ fn check_advertised_addresses(members: &[Member]) -> Result<(), String> {
 
 /// Returns the error for settings that conflict with each other. It is a usage error if the file is
 /// valid without `--set`, and a config file error otherwise.
-fn settings_conflict(node: &NodeType, file_doc: &Doc, flags: &Serve, why: &str) -> Failure {
-    let mut config = (node.config)();
-    let file_only = read(file_doc, flags.config.as_deref(), &(node.fields)(), config.as_mut());
+fn settings_conflict_error(
+    node: &NodeType,
+    file_doc: &TomlDoc,
+    flags: &ServeArgs,
+    why: &str,
+) -> CliError {
+    let mut config = (node.default_config)();
+    let file_only = read_config_doc(
+        file_doc,
+        flags.config.as_deref(),
+        &(node.setting_fields)(),
+        config.as_mut(),
+    );
     match &flags.config {
         Some(path) if file_only.is_err() || config.validate().is_err() => {
-            Failure::bad_file(format!("{}: {why}", path.display()))
+            CliError::bad_config_file(format!("{}: {why}", path.display()))
         }
-        _ => Failure::usage(format!("--set: {why}")),
+        _ => CliError::usage(format!("--set: {why}")),
     }
 }
 
-fn no_members(path: &Path) -> Failure {
+fn no_members_error(path: &Path) -> CliError {
     let text = "no members are defined; add a [[member]] table with id, peer and client for each";
-    Failure::bad_file(format!("{}: {text}", path.display()))
+    CliError::bad_config_file(format!("{}: {text}", path.display()))
 }
 
 /// Returns the error for a config file that belongs to a different node type.
-fn wrong_node_type(path: &Path, expected: &str, other: &str) -> Failure {
+fn wrong_node_type_error(path: &Path, expected: &str, other: &str) -> CliError {
     let text = format!("this file configures a {other}, but the command needs a {expected}");
-    Failure::bad_file(format!("{}: {text}", path.display()))
+    CliError::bad_config_file(format!("{}: {text}", path.display()))
 }
 
 /// Returns the members that a client may contact. Addresses from `--clients` are numbered in the
 /// order given.
-pub fn members(options: &ClientOptions) -> Result<Members, Failure> {
+pub fn members_for_client(options: &ClientOptions) -> Result<Members, CliError> {
     let all = match &options.config {
         Some(path) => {
-            let doc = load_document(path)?;
+            let doc = load_config_doc(path)?;
             let parse_as = |node: &NodeType| {
-                read(&doc, Some(path), &(node.fields)(), (node.config)().as_mut())
+                read_config_doc(
+                    &doc,
+                    Some(path),
+                    &(node.setting_fields)(),
+                    (node.default_config)().as_mut(),
+                )
             };
-            let store = &NODES[0];
-            let others = &NODES[1..];
+            let store = &NODE_TYPES[0];
+            let others = &NODE_TYPES[1..];
             let contents = parse_as(store).map_err(|why| {
                 match others.iter().find(|node| parse_as(node).is_ok()) {
-                    Some(other) => wrong_node_type(path, store.name, other.name),
+                    Some(other) => wrong_node_type_error(path, store.name, other.name),
                     None => why,
                 }
             });
@@ -147,62 +173,64 @@ pub fn members(options: &ClientOptions) -> Result<Members, Failure> {
     };
     if all.is_empty() {
         if let Some(path) = &options.config {
-            return Err(no_members(path));
+            return Err(no_members_error(path));
         }
         let text = "no address to connect to; pass --clients ADDR,... or --config FILE";
-        return Err(Failure::usage(text));
+        return Err(CliError::usage(text));
     }
     Ok(Members { me: 0, all })
 }
 
-fn load_document(path: &Path) -> Result<Doc, Failure> {
+fn load_config_doc(path: &Path) -> Result<TomlDoc, CliError> {
     let text = text::read(path).map_err(|why| match why {
-        ReadError::Io(why) => Failure::io(why),
-        ReadError::Data(problem) => Failure::bad_file(problem.to_string()),
+        ReadError::Io(why) => CliError::io(why),
+        ReadError::Data(problem) => CliError::bad_config_file(problem.to_string()),
     })?;
-    Doc::parse(&path.display().to_string(), &text, "")
+    TomlDoc::parse(&path.display().to_string(), &text, "")
         .map_err(|problems| problems_to_failure(&problems))
 }
 
 /// Returns a usage error if all problems come from `--set`, and a config file error otherwise.
-fn problems_to_failure(problems: &[Problem]) -> Failure {
+fn problems_to_failure(problems: &[Problem]) -> CliError {
     let text = problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n");
     let from_flags = problems.iter().all(|problem| problem.place == "--set");
-    if from_flags { Failure::usage(text) } else { Failure::bad_file(text) }
+    if from_flags { CliError::usage(text) } else { CliError::bad_config_file(text) }
 }
 
-fn read(
-    doc: &Doc,
+fn read_config_doc(
+    doc: &TomlDoc,
     file: Option<&Path>,
-    fields: &[Field],
-    config: &mut dyn Config,
-) -> Result<FileContents, Failure> {
-    let mut reader = Reader::new(doc);
-    let mut contents = FileContents::default();
-    if let Some(text) = reader.one("", "me") {
+    fields: &[SettingField],
+    config: &mut dyn DynNodeConfig,
+) -> Result<ConfigFileContents, CliError> {
+    let mut reader = SettingsReader::new(doc);
+    let mut contents = ConfigFileContents::default();
+    if let Some(text) = reader.read_scalar("", "me") {
         match text.parse() {
             Ok(me) => contents.me = Some(me),
-            Err(_) => reader
-                .problem("me", format!("`{text}` is not a member id; expected a number such as 1")),
+            Err(_) => reader.add_problem(
+                "me",
+                format!("`{text}` is not a member id; expected a number such as 1"),
+            ),
         }
     }
-    if let Some(text) = reader.one("", "data") {
+    if let Some(text) = reader.read_scalar("", "data") {
         let dir = file.and_then(Path::parent).unwrap_or(Path::new(""));
         match expand_home(Path::new(&text), std::env::home_dir()) {
-            Ok(path) => contents.data = Some(dir.join(path)),
-            Err(why) => reader.problem("data", why),
+            Ok(path) => contents.data_dir = Some(dir.join(path)),
+            Err(why) => reader.add_problem("data", why),
         }
     }
-    reader.expect("", "member");
-    for at in 0..doc.count("member") {
-        contents.members.extend(member(&mut reader, &format!("member.{at}")));
+    reader.declare_key("", "member");
+    for at in 0..doc.count_tables("member") {
+        contents.members.extend(read_member(&mut reader, &format!("member.{at}")));
     }
     reader.fields("config", "", fields, &mut |name, text| config.set(name, text));
     reader.finish();
     if reader.problems.is_empty() {
         contents.members.sort_by_key(|member| member.id);
         if let Err(text) = validate_members(&contents.members) {
-            reader.problem("member", text);
+            reader.add_problem("member", text);
         }
     }
     if reader.problems.is_empty() {
@@ -212,42 +240,43 @@ fn read(
     }
 }
 
-fn member(reader: &mut Reader<'_>, section: &str) -> Option<Member> {
+fn read_member(reader: &mut SettingsReader<'_>, section: &str) -> Option<Member> {
     let texts = ["id", "peer", "client"].map(|name| {
-        let text = reader.one(section, name);
+        let text = reader.read_scalar(section, name);
         if text.is_none() {
-            reader.problem(section, format!("`{name}` is missing"));
+            reader.add_problem(section, format!("`{name}` is missing"));
         }
         text
     });
     let [Some(id), Some(peer), Some(client)] = texts else { return None };
     let id = id.parse().ok().filter(|id| *id > 0).or_else(|| {
-        reader.problem(&format!("{section}.id"), "expected a member id of 1 or more");
+        reader.add_problem(&format!("{section}.id"), "expected a member id of 1 or more");
         None
     });
-    let peer =
-        parse_address(&peer).map_err(|why| reader.problem(&format!("{section}.peer"), why)).ok();
+    let peer = parse_address(&peer)
+        .map_err(|why| reader.add_problem(&format!("{section}.peer"), why))
+        .ok();
     let client = parse_address(&client)
-        .map_err(|why| reader.problem(&format!("{section}.client"), why))
+        .map_err(|why| reader.add_problem(&format!("{section}.client"), why))
         .ok();
     Some(Member::new(id?, peer?, client?))
 }
 
 /// Builds the members from `--peers` and `--clients`, with ids starting at 1.
-fn members_from_flags(peers: &[String], clients: &[String]) -> Result<Vec<Member>, Failure> {
+fn members_from_flags(peers: &[String], clients: &[String]) -> Result<Vec<Member>, CliError> {
     if peers.len() != clients.len() {
         let text = format!(
             "--peers and --clients must have the same number of addresses, but have {} and {}",
             peers.len(),
             clients.len()
         );
-        return Err(Failure::usage(text));
+        return Err(CliError::usage(text));
     }
     let pairs = (1..).zip(peers.iter().zip(clients));
     let member = |(id, (peer, client)): (u64, (&String, &String))| {
         Ok(Member::new(id, parse_address(peer)?, parse_address(client)?))
     };
-    pairs.map(member).collect::<Result<_, String>>().map_err(Failure::usage)
+    pairs.map(member).collect::<Result<_, String>>().map_err(CliError::usage)
 }
 
 fn parse_address(text: &str) -> Result<Addr, String> {
@@ -301,29 +330,35 @@ mod tests {
 
     use super::*;
 
-    const VALID_FILE: &str = "me = 2\ndata = \"n2\"\n\
+    const VALID_CONFIG_TOML: &str = "me = 2\ndata = \"n2\"\n\
         [[member]]\nid = 1\npeer = \"a:1\"\nclient = \"a:2\"\n\
         [[member]]\nid = 2\npeer = \"b:1\"\nclient = \"b:2\"\n\
         [config]\nheartbeat = \"60ms\"\n";
 
-    fn parse(text: &str) -> Result<FileContents, Failure> {
-        let doc = Doc::parse("dir/x.toml", text, "")
+    fn parse_config_text(text: &str) -> Result<ConfigFileContents, CliError> {
+        let doc = TomlDoc::parse("dir/x.toml", text, "")
             .map_err(|problems| problems_to_failure(&problems))?;
         let mut config = store::Config::default();
-        read(&doc, Some(Path::new("dir/x.toml")), &(NODES[0].fields)(), &mut config)
+        read_config_doc(
+            &doc,
+            Some(Path::new("dir/x.toml")),
+            &(NODE_TYPES[0].setting_fields)(),
+            &mut config,
+        )
     }
 
-    fn error_for(text: &str) -> String {
-        let failure = parse(text).err().expect("an error");
-        assert_eq!(failure.code, 65);
-        failure.text
+    fn config_error_message(text: &str) -> String {
+        let failure = parse_config_text(text).err().expect("an error");
+        assert_eq!(failure.exit_code, 65);
+        failure.message
     }
 
     #[test]
     fn example_from_the_manual_parses() {
         let manual = include_str!("../../sim/docs/store.md");
         let block = manual.split("```toml\n").nth(1).and_then(|b| b.split("```").next());
-        let contents = parse(block.expect("a TOML example in the manual")).ok().unwrap();
+        let contents =
+            parse_config_text(block.expect("a TOML example in the manual")).ok().unwrap();
         assert_eq!((contents.me, contents.members.len()), (Some(1), 3));
     }
 
@@ -334,22 +369,23 @@ mod tests {
         assert_eq!(expand("./~/n1"), Ok("./~/n1".into()));
         assert!(expand("~you/n1").unwrap_err().contains("write the full path"));
         assert!(expand_home(Path::new("~/n1"), None).is_err());
-        let data = parse("data = \"~/n1\"").ok().unwrap().data;
+        let data = parse_config_text("data = \"~/n1\"").ok().unwrap().data_dir;
         assert_eq!(data, std::env::home_dir().map(|home| home.join("n1")));
     }
 
     #[test]
     fn file_gives_id_data_directory_and_members() {
-        let contents = parse(VALID_FILE).ok().unwrap();
-        assert_eq!((contents.me, contents.data), (Some(2), Some(PathBuf::from("dir/n2"))));
+        let contents = parse_config_text(VALID_CONFIG_TOML).ok().unwrap();
+        assert_eq!((contents.me, contents.data_dir), (Some(2), Some(PathBuf::from("dir/n2"))));
         assert_eq!(contents.members[1], Member::new(2, "b:1", "b:2"));
-        let absolute = parse("data = \"/var/n\"").ok().unwrap();
-        assert_eq!(absolute.data, Some(PathBuf::from("/var/n")));
+        let absolute = parse_config_text("data = \"/var/n\"").ok().unwrap();
+        assert_eq!(absolute.data_dir, Some(PathBuf::from("/var/n")));
     }
 
     #[test]
     fn errors_include_their_location() {
-        let changed = |from: &str, to: &str| error_for(&VALID_FILE.replace(from, to));
+        let changed =
+            |from: &str, to: &str| config_error_message(&VALID_CONFIG_TOML.replace(from, to));
         assert_eq!(
             changed("me = 2", "mee = 2"),
             "dir/x.toml:1:7: mee: unknown key; did you mean `me`?"
@@ -369,40 +405,45 @@ mod tests {
         assert!(changed("id = 2", "id = 1").contains("duplicate member id 1"));
         assert!(changed("id = 2", "id = 7").contains("member 2 is missing"));
         assert!(changed("[[member]]\nid = 1", "[[membre]]\nid = 1").contains("`member`"));
-        assert!(error_for(&"x".repeat(host::doc::FILE_MAX + 1)).contains("the limit is"));
+        assert!(
+            config_error_message(&"x".repeat(host::doc::FILE_MAX + 1)).contains("the limit is")
+        );
     }
 
     #[test]
     fn invalid_set_flag_is_a_usage_error() {
-        let mut doc = Doc::parse("x.toml", VALID_FILE, "").unwrap();
+        let mut doc = TomlDoc::parse("x.toml", VALID_CONFIG_TOML, "").unwrap();
         doc.set("config.hartbeat", "1ms");
         let mut config = store::Config::default();
-        let failure = read(&doc, None, &(NODES[0].fields)(), &mut config).err().unwrap();
-        assert_eq!(failure.code, 64);
-        assert!(failure.text.contains("did you mean `heartbeat`?"), "{}", failure.text);
+        let failure = read_config_doc(&doc, None, &(NODE_TYPES[0].setting_fields)(), &mut config)
+            .err()
+            .unwrap();
+        assert_eq!(failure.exit_code, 64);
+        assert!(failure.message.contains("did you mean `heartbeat`?"), "{}", failure.message);
     }
 
     #[test]
     fn client_rejects_config_file_of_another_node_type() {
         let path = std::env::temp_dir().join(format!("wavetank-{}-b.toml", std::process::id()));
-        let text = VALID_FILE.replace("heartbeat = \"60ms\"", "num_partitions = \"1\"");
+        let text = VALID_CONFIG_TOML.replace("heartbeat = \"60ms\"", "num_partitions = \"1\"");
         std::fs::write(&path, text).unwrap();
         let options = ClientOptions {
             clients: Vec::new(),
             config: Some(path.clone()),
             within: std::time::Duration::from_secs(1),
-            format: super::super::args::Format::Human,
+            format: super::super::args::OutputFormat::Human,
         };
-        let failure = members(&options).expect_err("an error");
+        let failure = members_for_client(&options).expect_err("an error");
         let _ = std::fs::remove_file(path);
-        let matches =
-            failure.text.ends_with("this file configures a broker, but the command needs a store");
-        assert_eq!((failure.code, matches), (65, true), "{}", failure.text);
+        let matches = failure
+            .message
+            .ends_with("this file configures a broker, but the command needs a store");
+        assert_eq!((failure.exit_code, matches), (65, true), "{}", failure.message);
     }
 
     #[test]
     fn broker_rejects_wildcard_client_address() {
-        let flags = |client: &str| Serve {
+        let flags = |client: &str| ServeArgs {
             config: None,
             me: Some(1),
             data: Some(PathBuf::from("n1")),
@@ -410,26 +451,26 @@ mod tests {
             clients: vec![client.to_string()],
             sets: Vec::new(),
         };
-        let broker = NODES.iter().find(|node| node.name == "broker").expect("a broker");
+        let broker = NODE_TYPES.iter().find(|node| node.name == "broker").expect("a broker");
         for wildcard in ["0.0.0.0:2", "[::]:2"] {
-            let failure = node_spec(broker, &flags(wildcard)).err().expect("an error");
+            let failure = build_node_spec(broker, &flags(wildcard)).err().expect("an error");
             let matches = failure
-                .text
+                .message
                 .contains(&format!("cannot advertise the wildcard address {wildcard} to"));
-            assert_eq!((failure.code, matches), (64, true), "{}", failure.text);
+            assert_eq!((failure.exit_code, matches), (64, true), "{}", failure.message);
             assert!(
-                node_spec(&NODES[0], &flags(wildcard)).is_ok(),
+                build_node_spec(&NODE_TYPES[0], &flags(wildcard)).is_ok(),
                 "a store accepts a wildcard address"
             );
         }
-        assert!(node_spec(broker, &flags("host:2")).is_ok());
+        assert!(build_node_spec(broker, &flags("host:2")).is_ok());
     }
 
-    fn failure_for(text: &str, sets: &[(&str, &str)]) -> Failure {
+    fn node_spec_failure(text: &str, sets: &[(&str, &str)]) -> CliError {
         let dir = std::env::temp_dir();
         let path = dir.join(format!("wavetank-{}-{:016x}.toml", std::process::id(), sets.len()));
         std::fs::write(&path, text).unwrap();
-        let flags = Serve {
+        let flags = ServeArgs {
             config: Some(path.clone()),
             me: None,
             data: None,
@@ -437,35 +478,41 @@ mod tests {
             clients: Vec::new(),
             sets: sets.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         };
-        let failure = node_spec(&NODES[0], &flags).err().expect("an error");
+        let failure = build_node_spec(&NODE_TYPES[0], &flags).err().expect("an error");
         let _ = std::fs::remove_file(path);
         failure
     }
 
     #[test]
     fn errors_are_attributed_to_the_flag_or_the_file() {
-        let from_flag = failure_for(VALID_FILE, &[("heartbeat", "30s")]);
+        let from_flag = node_spec_failure(VALID_CONFIG_TOML, &[("heartbeat", "30s")]);
         assert_eq!(
-            (from_flag.code, from_flag.text.starts_with("--set: ")),
+            (from_flag.exit_code, from_flag.message.starts_with("--set: ")),
             (64, true),
             "{}",
-            from_flag.text
+            from_flag.message
         );
-        let both = failure_for(
-            &VALID_FILE.replace("60ms", "30s"),
+        let both = node_spec_failure(
+            &VALID_CONFIG_TOML.replace("60ms", "30s"),
             &[("reads", "index"), ("reads", "lease")],
         );
-        assert_eq!((both.code, both.text.contains(".toml: ")), (65, true), "{}", both.text);
-        let empty = failure_for("", &[("reads", "index"), ("reads", "lease"), ("reads", "index")]);
-        let names_file = empty.text.contains(".toml: no members are defined");
-        assert_eq!((empty.code, names_file), (65, true), "{}", empty.text);
+        assert_eq!(
+            (both.exit_code, both.message.contains(".toml: ")),
+            (65, true),
+            "{}",
+            both.message
+        );
+        let empty =
+            node_spec_failure("", &[("reads", "index"), ("reads", "lease"), ("reads", "index")]);
+        let names_file = empty.message.contains(".toml: no members are defined");
+        assert_eq!((empty.exit_code, names_file), (65, true), "{}", empty.message);
     }
 
     proptest! {
         #[test]
         fn parsing_never_panics(text in ".{0,200}", cut in 0usize..300) {
-            let _ = parse(&text);
-            let _ = parse(&VALID_FILE.chars().take(cut).collect::<String>());
+            let _ = parse_config_text(&text);
+            let _ = parse_config_text(&VALID_CONFIG_TOML.chars().take(cut).collect::<String>());
             let _ = parse_address(&text);
         }
     }

@@ -18,40 +18,40 @@ use rustix::fs::{Access, access};
 
 /// The file's name, and its temporary name while it is being written.
 const KIND_FILE: &str = "kind";
-const TEMP_FILE: &str = "kind.new";
+const KIND_TEMP_FILE: &str = "kind.new";
 /// The only entry in the root of a newly created file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Marks `dir` as belonging to `node_type`, in the last of `formats`. The directory must be empty,
 /// or already of that type and in one of `formats`. Otherwise, or if it is not writable, returns an
 /// error and writes nothing.
-pub fn claim(dir: &Path, node_type: &str, formats: RangeInclusive<u32>) -> io::Result<()> {
+pub fn claim_data_dir(dir: &Path, node_type: &str, formats: RangeInclusive<u32>) -> io::Result<()> {
     access(dir, Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|why| with_context("the directory is not writable", &why.into()))?;
+        .map_err(|why| error_with_context("the directory is not writable", &why.into()))?;
     match fs::read_to_string(dir.join(KIND_FILE)) {
-        Ok(text) if parse_format(&text, node_type, &formats)? == *formats.end() => return Ok(()),
+        Ok(text) if parse_kind_file(&text, node_type, &formats)? == *formats.end() => return Ok(()),
         Ok(_) => {}
-        Err(why) if why.kind() == io::ErrorKind::NotFound => check_empty(dir)?,
-        Err(why) => return Err(with_context(&format!("cannot read `{KIND_FILE}`"), &why)),
+        Err(why) if why.kind() == io::ErrorKind::NotFound => check_dir_empty(dir)?,
+        Err(why) => return Err(error_with_context(&format!("cannot read `{KIND_FILE}`"), &why)),
     }
-    write(dir, node_type, *formats.end())
-        .map_err(|why| with_context(&format!("cannot write `{KIND_FILE}`"), &why))
+    write_kind_file(dir, node_type, *formats.end())
+        .map_err(|why| error_with_context(&format!("cannot write `{KIND_FILE}`"), &why))
 }
 
 /// Returns the format in the `kind` file's `text`, or an error unless it names `node_type` and one
 /// of `formats`.
-fn parse_format(text: &str, node_type: &str, formats: &RangeInclusive<u32>) -> io::Result<u32> {
+fn parse_kind_file(text: &str, node_type: &str, formats: &RangeInclusive<u32>) -> io::Result<u32> {
     let (kind, number) = text.trim_end().split_once(' ').unwrap_or((text.trim_end(), "1"));
     if kind.is_empty() {
         let text = format!(
             "the file `{KIND_FILE}` is empty; it should name the type of node that created this \
              directory"
         );
-        return Err(invalid_input(text));
+        return Err(invalid_input_error(text));
     }
     if kind != node_type {
         let kind = kind.escape_debug();
-        return Err(invalid_input(format!(
+        return Err(invalid_input_error(format!(
             "this directory belongs to a {kind}, but this node is a {node_type}"
         )));
     }
@@ -62,28 +62,30 @@ fn parse_format(text: &str, node_type: &str, formats: &RangeInclusive<u32>) -> i
             (first, last) if first == last => format!("format {last}"),
             (first, last) => format!("formats {first} to {last}"),
         };
-        invalid_input(format!(
+        invalid_input_error(format!(
             "this directory was written by a {node_type} in format {number}, but this version only \
              reads {supported}; run the version that wrote it"
         ))
     })
 }
 
-fn check_empty(dir: &Path) -> io::Result<()> {
+fn check_dir_empty(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        if name != TEMP_FILE && name != LOST_AND_FOUND {
+        if name != KIND_TEMP_FILE && name != LOST_AND_FOUND {
             let name = name.display();
             let text = format!("this directory contains `{name}` but no `{KIND_FILE}` file");
-            return Err(invalid_input(format!("{text}; a new node needs an empty directory")));
+            return Err(invalid_input_error(format!(
+                "{text}; a new node needs an empty directory"
+            )));
         }
     }
     Ok(())
 }
 
 /// Writes the `kind` file atomically and durably.
-fn write(dir: &Path, node_type: &str, format: u32) -> io::Result<()> {
-    let temp = dir.join(TEMP_FILE);
+fn write_kind_file(dir: &Path, node_type: &str, format: u32) -> io::Result<()> {
+    let temp = dir.join(KIND_TEMP_FILE);
     let mut file = File::create(&temp)?;
     match format {
         // Omit the number, so that versions from before format numbers can read the file.
@@ -95,11 +97,11 @@ fn write(dir: &Path, node_type: &str, format: u32) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn invalid_input(text: String) -> io::Error {
+fn invalid_input_error(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, text)
 }
 
-fn with_context(context: &str, why: &io::Error) -> io::Error {
+fn error_with_context(context: &str, why: &io::Error) -> io::Error {
     io::Error::new(why.kind(), format!("{context}: {why}"))
 }
 
@@ -119,11 +121,11 @@ mod tests {
     fn directory_is_bound_to_the_node_type_that_created_it() {
         let dir = temp_dir("kind");
         // Left behind by an interrupted start.
-        fs::write(dir.join(TEMP_FILE), "bro").unwrap();
-        claim(&dir, "store", 1..=1).unwrap();
+        fs::write(dir.join(KIND_TEMP_FILE), "bro").unwrap();
+        claim_data_dir(&dir, "store", 1..=1).unwrap();
         fs::write(dir.join("data"), "").unwrap();
-        claim(&dir, "store", 1..=1).unwrap();
-        let error_for = |node_type| claim(&dir, node_type, 1..=1).unwrap_err().to_string();
+        claim_data_dir(&dir, "store", 1..=1).unwrap();
+        let error_for = |node_type| claim_data_dir(&dir, node_type, 1..=1).unwrap_err().to_string();
         assert_eq!(
             error_for("broker"),
             "this directory belongs to a store, but this node is a broker"
@@ -142,15 +144,15 @@ mod tests {
     fn older_format_is_upgraded_and_unknown_format_is_rejected() {
         let dir = temp_dir("format");
         let file = dir.join(KIND_FILE);
-        claim(&dir, "store", 1..=1).unwrap();
+        claim_data_dir(&dir, "store", 1..=1).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "store\n");
         for known in ["store", "store 1\n", "store 1"] {
             fs::write(&file, known).unwrap();
-            claim(&dir, "store", 1..=1).unwrap();
+            claim_data_dir(&dir, "store", 1..=1).unwrap();
         }
         for (text, number) in [("store 2", "2"), ("store 0", "0"), ("store x\u{7}", "x\\u{7}")] {
             fs::write(&file, text).unwrap();
-            let why = claim(&dir, "store", 1..=1).unwrap_err().to_string();
+            let why = claim_data_dir(&dir, "store", 1..=1).unwrap_err().to_string();
             let expected = format!(
                 "this directory was written by a store in format {number}, but this version only \
                  reads format 1; run the version that wrote it"
@@ -159,11 +161,11 @@ mod tests {
         }
         fs::write(&file, "store\n").unwrap();
         // Open a directory in an older format, and then again in the current one.
-        claim(&dir, "store", 1..=2).unwrap();
+        claim_data_dir(&dir, "store", 1..=2).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "store 2\n");
-        claim(&dir, "store", 1..=2).unwrap();
-        assert!(claim(&dir, "store", 1..=1).is_err());
-        let why = claim(&dir, "store", 3..=4).unwrap_err().to_string();
+        claim_data_dir(&dir, "store", 1..=2).unwrap();
+        assert!(claim_data_dir(&dir, "store", 1..=1).is_err());
+        let why = claim_data_dir(&dir, "store", 3..=4).unwrap_err().to_string();
         assert!(why.contains("in format 2, but this version only reads formats 3 to 4"), "{why}");
         fs::remove_dir_all(dir).unwrap();
     }

@@ -7,13 +7,13 @@
 
 use std::time::Duration;
 
-use store::client::{Client, Membership, Target};
+use store::client::{Client, Membership, TargetMembership};
 
 use super::args::{ClientOptions, MembersCommand};
 use super::output::CommandResult;
 
 /// A requested membership change.
-pub enum Change {
+pub enum MembershipChange {
     /// No change; only show the membership.
     None,
     /// Make these hosts voters.
@@ -26,46 +26,59 @@ pub enum Change {
 
 impl MembersCommand {
     /// Splits the command into the change and the client options.
-    pub fn into_parts(self) -> (Change, ClientOptions) {
+    pub fn into_parts(self) -> (MembershipChange, ClientOptions) {
         match self {
-            MembersCommand::Show { whom: options } => (Change::None, options),
+            MembersCommand::Show { whom: options } => (MembershipChange::None, options),
             MembersCommand::Add { ids, learner: false, whom: options } => {
-                (Change::AddVoters(ids), options)
+                (MembershipChange::AddVoters(ids), options)
             }
             MembersCommand::Add { ids, learner: true, whom: options } => {
-                (Change::AddLearners(ids), options)
+                (MembershipChange::AddLearners(ids), options)
             }
-            MembersCommand::Remove { ids, whom: options } => (Change::Remove(ids), options),
+            MembersCommand::Remove { ids, whom: options } => {
+                (MembershipChange::Remove(ids), options)
+            }
         }
     }
 }
 
-impl Change {
+impl MembershipChange {
     /// Returns the membership that results from applying this change to `current`.
-    fn target(&self, current: &Membership) -> Target {
+    fn target_membership(&self, current: &Membership) -> TargetMembership {
         let Membership { index, voters, learners, .. } = current.clone();
         let since = Some(index);
-        let mut target = Target { voters, learners, catch_up: true, since };
-        let (Change::AddVoters(ids) | Change::AddLearners(ids) | Change::Remove(ids)) = self else {
+        let mut target = TargetMembership { voters, learners, catch_up: true, since };
+        let (MembershipChange::AddVoters(ids)
+        | MembershipChange::AddLearners(ids)
+        | MembershipChange::Remove(ids)) = self
+        else {
             return target;
         };
         target.voters.retain(|id| !ids.contains(id));
         target.learners.retain(|id| !ids.contains(id));
         match self {
-            Change::AddVoters(ids) => target.voters.extend(ids),
-            Change::AddLearners(ids) => target.learners.extend(ids),
-            Change::Remove(_) | Change::None => {}
+            MembershipChange::AddVoters(ids) => target.voters.extend(ids),
+            MembershipChange::AddLearners(ids) => target.learners.extend(ids),
+            MembershipChange::Remove(_) | MembershipChange::None => {}
         }
         target
     }
 }
 
 /// Fetches the current membership, and requests the change, if any.
-pub async fn perform(client: &mut Client, change: Change, within: Duration) -> CommandResult {
+pub async fn run_membership_change(
+    client: &mut Client,
+    change: MembershipChange,
+    within: Duration,
+) -> CommandResult {
     match client.members(within).await {
-        Err(why) => CommandResult::NoAnswer { why: why.to_string() },
-        Ok(members) if matches!(change, Change::None) => CommandResult::Members { members },
-        Ok(members) => client.change(change.target(&members), within).await.into(),
+        Err(why) => CommandResult::NoAnswer { reason: why.to_string() },
+        Ok(members) if matches!(change, MembershipChange::None) => {
+            CommandResult::Members { members }
+        }
+        Ok(members) => {
+            client.change_membership(change.target_membership(&members), within).await.into()
+        }
     }
 }
 
@@ -77,13 +90,13 @@ mod tests {
     fn change_keeps_members_that_it_does_not_name() {
         let current =
             Membership { index: 7, voters: vec![1, 2, 3], outgoing: vec![], learners: vec![4] };
-        let apply = |change: Change| {
-            let target = change.target(&current);
+        let apply = |change: MembershipChange| {
+            let target = change.target_membership(&current);
             assert_eq!(target.since, Some(7));
             (target.voters, target.learners)
         };
-        assert_eq!(apply(Change::AddVoters(vec![4, 5])), (vec![1, 2, 3, 4, 5], vec![]));
-        assert_eq!(apply(Change::AddLearners(vec![3, 5])), (vec![1, 2], vec![4, 3, 5]));
-        assert_eq!(apply(Change::Remove(vec![1, 4])), (vec![2, 3], vec![]));
+        assert_eq!(apply(MembershipChange::AddVoters(vec![4, 5])), (vec![1, 2, 3, 4, 5], vec![]));
+        assert_eq!(apply(MembershipChange::AddLearners(vec![3, 5])), (vec![1, 2], vec![4, 3, 5]));
+        assert_eq!(apply(MembershipChange::Remove(vec![1, 4])), (vec![2, 3], vec![]));
     }
 }

@@ -13,12 +13,12 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use host::{Member, Members};
 use serde_json::{Value, json};
-use store::client::{GetResult, Item, Listing, Membership, Outcome, Status};
+use store::client::{GetResult, Item, Membership, Outcome, RangeResult, Status};
 
-use super::args::Format;
-use super::{Failure, print_stderr};
+use super::args::OutputFormat;
+use super::{CliError, print_stderr};
 
-const MISMATCH: &str = "the key is not at the expected version";
+const VERSION_MISMATCH_MESSAGE: &str = "the key is not at the expected version";
 
 /// The member id and status of the node at an address, or the reason why it did not respond.
 pub type StatusResult = Result<(u64, Status), String>;
@@ -29,18 +29,18 @@ pub enum CommandResult {
     Done { version: Option<u64> },
     /// A value was found.
     Value { version: u64, value: Bytes },
-    /// The keys of a range. `more` is set if there are further keys after the last one.
-    Items { items: Vec<Item>, more: bool },
+    /// The keys of a range. `has_more` is set if there are further keys after the last one.
+    Items { items: Vec<Item>, has_more: bool },
     /// The cluster's membership.
     Members { members: Membership },
-    /// A compare-and-set was not applied, because the key is at `version`.
-    Mismatch { version: u64 },
+    /// A compare-and-set was not applied, because the key is at `current_version`.
+    VersionMismatch { current_version: u64 },
     /// The command was definitely not applied.
-    NotDone { why: String },
+    NotApplied { reason: String },
     /// The command may or may not have been applied.
-    Unknown { why: String },
+    OutcomeUnknown { reason: String },
     /// A read got no response.
-    NoAnswer { why: String },
+    NoAnswer { reason: String },
 }
 
 impl From<Outcome> for CommandResult {
@@ -49,10 +49,12 @@ impl From<Outcome> for CommandResult {
             Outcome::Ok { version } => {
                 CommandResult::Done { version: Some(version).filter(|v| *v > 0) }
             }
-            Outcome::Mismatch { version } => CommandResult::Mismatch { version },
-            Outcome::Fail(why) => CommandResult::NotDone { why: why.to_string() },
-            Outcome::Unknown => CommandResult::Unknown {
-                why: "the command may have been applied, or may still be".to_string(),
+            Outcome::Mismatch { version } => {
+                CommandResult::VersionMismatch { current_version: version }
+            }
+            Outcome::Fail(why) => CommandResult::NotApplied { reason: why.to_string() },
+            Outcome::Unknown => CommandResult::OutcomeUnknown {
+                reason: "the command may have been applied, or may still be".to_string(),
             },
         }
     }
@@ -63,58 +65,60 @@ impl From<GetResult> for CommandResult {
         match result {
             GetResult::Value { version, value, .. } => CommandResult::Value { version, value },
             GetResult::Missing => {
-                CommandResult::NotDone { why: "there is no such key".to_string() }
+                CommandResult::NotApplied { reason: "there is no such key".to_string() }
             }
-            GetResult::Fail(why) => CommandResult::NoAnswer { why: why.to_string() },
+            GetResult::Fail(why) => CommandResult::NoAnswer { reason: why.to_string() },
         }
     }
 }
 
-impl From<Listing> for CommandResult {
-    fn from(listing: Listing) -> CommandResult {
+impl From<RangeResult> for CommandResult {
+    fn from(listing: RangeResult) -> CommandResult {
         match listing {
-            Listing::Items { items, more } => CommandResult::Items { items, more },
-            Listing::Fail(why) => CommandResult::NoAnswer { why: why.to_string() },
+            RangeResult::Items { items, more } => CommandResult::Items { items, has_more: more },
+            RangeResult::Fail(why) => CommandResult::NoAnswer { reason: why.to_string() },
         }
     }
 }
 
 impl CommandResult {
     /// Returns the JSON `outcome` keyword and the exit code.
-    fn outcome(&self) -> (&'static str, u8) {
+    fn keyword_and_exit_code(&self) -> (&'static str, u8) {
         match self {
             CommandResult::Done { .. } | CommandResult::Value { .. } => ("done", 0),
             CommandResult::Items { .. } | CommandResult::Members { .. } => ("done", 0),
-            CommandResult::Mismatch { .. } | CommandResult::NotDone { .. } => ("not_done", 1),
-            CommandResult::Unknown { .. } => ("unknown", 6),
+            CommandResult::VersionMismatch { .. } | CommandResult::NotApplied { .. } => {
+                ("not_done", 1)
+            }
+            CommandResult::OutcomeUnknown { .. } => ("unknown", 6),
             CommandResult::NoAnswer { .. } => ("no_answer", 6),
         }
     }
 
     /// Returns the reason why the command has no result, if any.
-    pub fn why(&self) -> Option<&str> {
+    pub fn failure_reason(&self) -> Option<&str> {
         match self {
-            CommandResult::NotDone { why }
-            | CommandResult::Unknown { why }
-            | CommandResult::NoAnswer { why } => Some(why),
+            CommandResult::NotApplied { reason }
+            | CommandResult::OutcomeUnknown { reason }
+            | CommandResult::NoAnswer { reason } => Some(reason),
             _ => None,
         }
     }
 
-    fn json(&self, command: &str) -> Value {
-        let mut object = json!({"command": command, "outcome": self.outcome().0});
+    fn to_json(&self, command: &str) -> Value {
+        let mut object = json!({"command": command, "outcome": self.keyword_and_exit_code().0});
         match self {
             CommandResult::Done { version: None } => {}
             CommandResult::Done { version: Some(version) } => object["version"] = (*version).into(),
             CommandResult::Value { version, value } => {
                 object["version"] = (*version).into();
-                put_bytes(&mut object, "value", value);
+                set_json_bytes_field(&mut object, "value", value);
             }
-            CommandResult::Items { items, more } => {
+            CommandResult::Items { items, has_more: more } => {
                 let items = items.iter().map(|item| {
                     let mut object = json!({"version": item.version});
-                    put_bytes(&mut object, "key", &item.key);
-                    put_bytes(&mut object, "value", &item.value);
+                    set_json_bytes_field(&mut object, "key", &item.key);
+                    set_json_bytes_field(&mut object, "value", &item.value);
                     object
                 });
                 object["items"] = items.collect();
@@ -127,14 +131,14 @@ impl CommandResult {
                 object["old_voters"] = outgoing.clone().into();
                 object["learners"] = learners.clone().into();
             }
-            CommandResult::Mismatch { version } => {
+            CommandResult::VersionMismatch { current_version: version } => {
                 object["version"] = (*version).into();
-                object["why"] = MISMATCH.into();
+                object["why"] = VERSION_MISMATCH_MESSAGE.into();
             }
-            CommandResult::NotDone { why }
-            | CommandResult::Unknown { why }
-            | CommandResult::NoAnswer { why } => {
-                object["why"] = (&**why).into();
+            CommandResult::NotApplied { reason }
+            | CommandResult::OutcomeUnknown { reason }
+            | CommandResult::NoAnswer { reason } => {
+                object["why"] = (&**reason).into();
             }
         }
         object
@@ -145,43 +149,45 @@ impl CommandResult {
 pub fn print_result(
     command: &str,
     answer: &CommandResult,
-    format: Format,
-) -> Result<ExitCode, Failure> {
+    format: OutputFormat,
+) -> Result<ExitCode, CliError> {
     match (format, answer) {
-        (Format::Json, _) => write_stdout(format!("{}\n", answer.json(command)).as_bytes())?,
-        (Format::Human, CommandResult::Done { version: None }) => write_stdout(b"done\n")?,
-        (Format::Human, CommandResult::Done { version: Some(version) }) => {
+        (OutputFormat::Json, _) => {
+            write_stdout(format!("{}\n", answer.to_json(command)).as_bytes())?
+        }
+        (OutputFormat::Human, CommandResult::Done { version: None }) => write_stdout(b"done\n")?,
+        (OutputFormat::Human, CommandResult::Done { version: Some(version) }) => {
             write_stdout(format!("done, version {version}\n").as_bytes())?;
         }
-        (Format::Human, CommandResult::Value { value, .. }) => write_stdout(value)?,
-        (Format::Human, CommandResult::Items { items, more }) => {
+        (OutputFormat::Human, CommandResult::Value { value, .. }) => write_stdout(value)?,
+        (OutputFormat::Human, CommandResult::Items { items, has_more }) => {
             let line = |item: &Item| {
                 let key = item.key.escape_ascii();
                 let value = item.value.escape_ascii();
                 format!("{key}\t{}\t{value}\n", item.version)
             };
             write_stdout(items.iter().map(line).collect::<String>().as_bytes())?;
-            if *more {
+            if *has_more {
                 print_stderr("more keys follow the last one shown");
             }
         }
-        (Format::Human, CommandResult::Members { members }) => {
+        (OutputFormat::Human, CommandResult::Members { members }) => {
             write_stdout(format_membership(members).as_bytes())?
         }
-        (Format::Human, CommandResult::Mismatch { version }) => {
-            print_stderr(format_args!("not done: {MISMATCH}, but at {version}"));
+        (OutputFormat::Human, CommandResult::VersionMismatch { current_version: version }) => {
+            print_stderr(format_args!("not done: {VERSION_MISMATCH_MESSAGE}, but at {version}"));
         }
-        (Format::Human, CommandResult::NotDone { why }) => {
+        (OutputFormat::Human, CommandResult::NotApplied { reason: why }) => {
             print_stderr(format_args!("not done: {why}"))
         }
-        (Format::Human, CommandResult::Unknown { why }) => {
+        (OutputFormat::Human, CommandResult::OutcomeUnknown { reason: why }) => {
             print_stderr(format_args!("unknown: {why}"))
         }
-        (Format::Human, CommandResult::NoAnswer { why }) => {
+        (OutputFormat::Human, CommandResult::NoAnswer { reason: why }) => {
             print_stderr(format_args!("no answer: {why}"))
         }
     }
-    Ok(ExitCode::from(answer.outcome().1))
+    Ok(ExitCode::from(answer.keyword_and_exit_code().1))
 }
 
 /// Formats one line each for the voters, old voters and learners, omitting empty groups.
@@ -201,11 +207,11 @@ pub fn print_status(
     members: &Members,
     file: Option<&Path>,
     statuses: &[StatusResult],
-    format: Format,
-) -> Result<ExitCode, Failure> {
+    format: OutputFormat,
+) -> Result<ExitCode, CliError> {
     let text = match format {
-        Format::Human => status_table(members, file.is_some(), statuses),
-        Format::Json => {
+        OutputFormat::Human => format_status_table(members, file.is_some(), statuses),
+        OutputFormat::Json => {
             let pairs = members.all.iter().zip(statuses);
             let all: Vec<Value> =
                 pairs.map(|(m, statuses)| status_json(m, file.is_some(), statuses)).collect();
@@ -213,19 +219,20 @@ pub fn print_status(
         }
     };
     write_stdout(text.as_bytes())?;
-    if format == Format::Human {
+    if format == OutputFormat::Human {
         statuses.iter().filter_map(|statuses| statuses.as_ref().err()).for_each(print_stderr);
     }
-    let mismatches = file.map(|file| id_mismatches(members, file, statuses)).unwrap_or_default();
+    let mismatches =
+        file.map(|file| id_mismatch_messages(members, file, statuses)).unwrap_or_default();
     if !mismatches.is_empty() {
-        return Err(Failure::bad_file(mismatches.join("; ")));
+        return Err(CliError::bad_config_file(mismatches.join("; ")));
     }
     let none_responded = statuses.iter().all(Result::is_err);
     Ok(if none_responded { ExitCode::from(6) } else { ExitCode::SUCCESS })
 }
 
 /// Returns a message for each address whose node reports a different id than the config file.
-fn id_mismatches(members: &Members, file: &Path, statuses: &[StatusResult]) -> Vec<String> {
+fn id_mismatch_messages(members: &Members, file: &Path, statuses: &[StatusResult]) -> Vec<String> {
     let mismatch = |(member, statuses): (&Member, &StatusResult)| {
         let me = statuses.as_ref().ok()?.0;
         let file = file.display();
@@ -261,7 +268,7 @@ fn status_json(member: &Member, from_file: bool, status: &StatusResult) -> Value
     object
 }
 
-fn status_table(members: &Members, from_file: bool, statuses: &[StatusResult]) -> String {
+fn format_status_table(members: &Members, from_file: bool, statuses: &[StatusResult]) -> String {
     let cells = ["member", "address", "state", "index", "keys", "hash"].map(String::from);
     let mut rows = vec![cells];
     for (member, statuses) in members.all.iter().zip(statuses) {
@@ -295,21 +302,21 @@ fn status_table(members: &Members, from_file: bool, statuses: &[StatusResult]) -
 }
 
 /// Sets the field `name` if `bytes` is UTF-8, and `name_hex` otherwise.
-fn put_bytes(object: &mut Value, name: &str, bytes: &[u8]) {
+fn set_json_bytes_field(object: &mut Value, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object[name] = text.into(),
-        Err(_) => object[format!("{name}_hex")] = hex(bytes).into(),
+        Err(_) => object[format!("{name}_hex")] = hex_encode(bytes).into(),
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+fn hex_encode(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn write_stdout(bytes: &[u8]) -> Result<(), Failure> {
+fn write_stdout(bytes: &[u8]) -> Result<(), CliError> {
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
-    written.map_err(|why| Failure::io(format!("stdout: {why}")))
+    written.map_err(|why| CliError::io(format!("stdout: {why}")))
 }
 
 #[cfg(test)]
@@ -330,10 +337,10 @@ n3      h:1000   leads         12     3  00000000000000ff
 ?       h:2000   no answer      -     -  -
 n1      h:3000   no leader      9     3  00000000000000ff
 ";
-        assert_eq!(status_table(&members, false, &statuses), expected);
-        assert!(status_table(&members, true, &statuses).contains("n2      h:2000"));
+        assert_eq!(format_status_table(&members, false, &statuses), expected);
+        assert!(format_status_table(&members, true, &statuses).contains("n2      h:2000"));
         assert_eq!(status_json(&members.all[1], false, &statuses[1])["why"], "away");
-        let mismatches = id_mismatches(&members, Path::new("x.toml"), &statuses);
+        let mismatches = id_mismatch_messages(&members, Path::new("x.toml"), &statuses);
         assert_eq!(mismatches[0], "the node at h:1000 is n3, but x.toml lists n1 at that address");
         assert_eq!(mismatches.len(), 2);
     }
@@ -341,23 +348,29 @@ n1      h:3000   no leader      9     3  00000000000000ff
     #[test]
     fn json_encodes_every_result_and_binary_values() {
         let text = CommandResult::Value { version: 3, value: Bytes::from_static(b"hello") };
-        assert_eq!(text.json("get")["value"], "hello");
+        assert_eq!(text.to_json("get")["value"], "hello");
         let bytes = CommandResult::Value { version: 3, value: Bytes::from_static(&[0xff, 0]) };
-        assert_eq!(bytes.json("get")["value_hex"], "ff00");
+        assert_eq!(bytes.to_json("get")["value_hex"], "ff00");
         let mismatch = CommandResult::from(Outcome::Mismatch { version: 7 });
-        assert_eq!((mismatch.outcome().1, &mismatch.json("cas")["version"]), (1, &json!(7)));
+        assert_eq!(
+            (mismatch.keyword_and_exit_code().1, &mismatch.to_json("cas")["version"]),
+            (1, &json!(7))
+        );
         let unknown = CommandResult::from(Outcome::Unknown);
-        assert_eq!((unknown.outcome().1, &unknown.json("put")["outcome"]), (6, &json!("unknown")));
+        assert_eq!(
+            (unknown.keyword_and_exit_code().1, &unknown.to_json("put")["outcome"]),
+            (6, &json!("unknown"))
+        );
         let no_answer = CommandResult::from(GetResult::Fail("away"));
         assert_eq!(
-            (no_answer.outcome().1, &no_answer.json("get")["outcome"]),
+            (no_answer.keyword_and_exit_code().1, &no_answer.to_json("get")["outcome"]),
             (6, &json!("no_answer"))
         );
-        assert_eq!(CommandResult::from(GetResult::Missing).outcome().1, 1);
+        assert_eq!(CommandResult::from(GetResult::Missing).keyword_and_exit_code().1, 1);
         let learners = vec![4];
         let members = Membership { index: 9, voters: vec![1, 3], outgoing: vec![], learners };
         assert_eq!(format_membership(&members), "voters      n1 n3\nlearners    n4\n");
-        let members = CommandResult::Members { members }.json("members");
+        let members = CommandResult::Members { members }.to_json("members");
         assert_eq!((&members["voters"], &members["since"]), (&json!([1, 3]), &json!(9)));
     }
 }

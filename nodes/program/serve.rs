@@ -18,7 +18,7 @@ use tokio_real::time::sleep;
 use tracing::{info, warn};
 
 use super::file::NodeSpec;
-use super::{Config, Failure, kind};
+use super::{CliError, DynNodeConfig, kind};
 
 /// How long a node may take to stop, and to send its last messages.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,39 +26,41 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 const LISTEN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the node until it stops, and returns the exit code.
-pub fn serve(spec: NodeSpec) -> Result<ExitCode, Failure> {
-    let NodeSpec { node, config, members, data } = spec;
+pub fn serve_node(spec: NodeSpec) -> Result<ExitCode, CliError> {
+    let NodeSpec { node_type, config, members, data_dir } = spec;
     let name = format!("n{}", members.me);
-    let dir = std::path::absolute(&data).unwrap_or(data);
-    let failed = |why: io::Error| Failure::io(format!("{name} in {}: {why}", dir.display()));
+    let dir = std::path::absolute(&data_dir).unwrap_or(data_dir);
+    let failed = |why: io::Error| CliError::io(format!("{name} in {}: {why}", dir.display()));
     raise_fd_limit();
     let clients = config.client_limits();
     let mut builder = Machine::builder(&name, dir.clone())
         .max_connections(clients.connections)
-        .max_frame(clients.frame.max(super::MAX_FRAME));
+        .max_frame(clients.frame.max(super::MAX_STORE_REQUEST_BYTES));
     if let Some(me) = members.get(members.me) {
-        builder = builder.bounds(&me.client_addr, clients);
+        builder = builder.listener_limits(&me.client_addr, clients);
     }
     let machine = builder.start().map_err(|why| match why.kind() {
-        io::ErrorKind::ResourceBusy => Failure::io(format!(
+        io::ErrorKind::ResourceBusy => CliError::io(format!(
             "{name}: the data directory {} is in use by another process",
             dir.display()
         )),
         _ => failed(why),
     })?;
     // The directory exists and is locked only after the machine has started.
-    kind::claim(&dir, node.name, node.formats.clone()).map_err(failed)?;
-    info!(target: "wavetank", host = name, "starts as {} in {}", node.name, dir.display());
+    kind::claim_data_dir(&dir, node_type.name, node_type.data_dir_formats.clone())
+        .map_err(failed)?;
+    info!(target: "wavetank", host = name, "starts as {} in {}", node_type.name, dir.display());
     let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
-    let outcome = runtime
-        .and_then(|runtime| runtime.block_on(run_until_exit(&machine, node.name, config, members)));
-    machine.settle(SHUTDOWN_TIMEOUT);
+    let outcome = runtime.and_then(|runtime| {
+        runtime.block_on(run_until_exit(&machine, node_type.name, config, members))
+    });
+    machine.flush_sends(SHUTDOWN_TIMEOUT);
     let panics = machine.panics();
-    let syncs = machine.syncs();
+    let syncs = machine.fsync_count();
     machine.shutdown();
     if !panics.is_empty() {
-        let text = format!("{name} panicked: {}", panics.join("; "));
-        return Err(Failure { code: 3, text });
+        let message = format!("{name} panicked: {}", panics.join("; "));
+        return Err(CliError { exit_code: 3, message });
     }
     let why = outcome.map_err(failed)?;
     info!(target: "wavetank", host = name, syncs, "stopped: {why}; {syncs} device syncs");
@@ -70,7 +72,7 @@ pub fn serve(spec: NodeSpec) -> Result<ExitCode, Failure> {
 async fn run_until_exit(
     machine: &Machine,
     node_type: &'static str,
-    config: Box<dyn Config>,
+    config: Box<dyn DynNodeConfig>,
     members: Members,
 ) -> io::Result<String> {
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -84,12 +86,12 @@ async fn run_until_exit(
     let node = host.clone();
     let running = members.clone();
     host.thread("main").spawn(node_type, async move {
-        let _ = tx.send(config.run(node, running).await);
+        let _ = tx.send(config.run_node(node, running).await);
     });
     let mut stop_signal: Option<&str> = None;
     let mut listening = std::pin::pin!(log_when_listening(machine, &members));
     let mut is_listening = false;
-    let mut deadline = std::pin::pin!(shutdown_deadline(&host));
+    let mut deadline = std::pin::pin!(wait_for_shutdown_timeout(&host));
     loop {
         let signal = tokio_real::select! {
             outcome = &mut ended => {
@@ -142,7 +144,7 @@ async fn log_when_listening(machine: &Machine, members: &Members) {
     info!(
         target: "wavetank",
         host = me.name,
-        syncs = machine.syncs(),
+        syncs = machine.fsync_count(),
         "serves: member {} of {}, clients at {}, peers at {}",
         me.id,
         members.all.len(),
@@ -152,7 +154,7 @@ async fn log_when_listening(machine: &Machine, members: &Members) {
 }
 
 /// Completes `SHUTDOWN_TIMEOUT` after a signal or a panic has started the shutdown.
-async fn shutdown_deadline(host: &Host) {
+async fn wait_for_shutdown_timeout(host: &Host) {
     host.stopping().await;
     sleep(SHUTDOWN_TIMEOUT).await;
 }

@@ -16,11 +16,14 @@ use host::{Addr, Member, Members};
 use rustix::process::Signal;
 use tokio_real::runtime::Runtime;
 
-use crate::process::{Process, TIMEOUT, TestDir, address, exclusive, program, wait_for};
+use crate::process::{
+    ChildProcess, TestDir, WAIT_TIMEOUT, lock_out_other_tests, program_command,
+    unique_loopback_addr, wait_for,
+};
 
 /// Returns a node type's fixture directory for each format, with the output that a client read from
 /// it.
-fn fixtures(kind: &str) -> Vec<(PathBuf, String)> {
+fn format_fixtures(kind: &str) -> Vec<(PathBuf, String)> {
     let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats");
     let formats = (1..).map(|format| all.join(format!("{kind}_{format}")));
     let found = |data_dir: PathBuf| {
@@ -31,7 +34,7 @@ fn fixtures(kind: &str) -> Vec<(PathBuf, String)> {
 }
 
 /// Returns the contents of all files under a directory, by relative path.
-fn files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn read_all_files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut pending = vec![data_dir.to_path_buf()];
     while let Some(next) = pending.pop() {
@@ -50,53 +53,64 @@ fn files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// A single-member node that runs on a copy of a fixture directory.
-struct Node {
+struct FixtureNode {
     kind: &'static str,
-    addrs: [String; 2],
-    running: Option<Process>,
+    peer_and_client_addrs: [String; 2],
+    process: Option<ChildProcess>,
     dir: TestDir,
 }
 
-impl Node {
-    fn copy(kind: &'static str, source: &Path, label: &str) -> Node {
+impl FixtureNode {
+    fn from_fixture(kind: &'static str, source: &Path, label: &str) -> FixtureNode {
         let dir = TestDir::new(&format!("{kind}-{label}"));
-        for (name, bytes) in files(source) {
+        for (name, bytes) in read_all_files(source) {
             let path = dir.join("n1").join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, bytes).unwrap();
         }
         let net = if kind == "store" { 48 } else { 49 };
-        Node { kind, addrs: [7001, 8001].map(|port| address(net, port)), running: None, dir }
+        FixtureNode {
+            kind,
+            peer_and_client_addrs: [7001, 8001].map(|port| unique_loopback_addr(net, port)),
+            process: None,
+            dir,
+        }
     }
 
     fn data_dir(&self) -> PathBuf {
         self.dir.join("n1")
     }
 
-    fn command(&self) -> Command {
-        let mut command = program(&[self.kind, "--me", "1"]);
+    fn server_command(&self) -> Command {
+        let mut command = program_command(&[self.kind, "--me", "1"]);
         command.arg("--data").arg(self.data_dir());
-        command.args(["--peers", &self.addrs[0], "--clients", &self.addrs[1]]);
+        command.args([
+            "--peers",
+            &self.peer_and_client_addrs[0],
+            "--clients",
+            &self.peer_and_client_addrs[1],
+        ]);
         command
     }
 
     fn start(&mut self) {
-        let log = File::create(self.dir.log_file("n1")).unwrap();
-        self.running = Some(Process::start(self.command().stderr(log)));
+        let log = File::create(self.dir.log_path("n1")).unwrap();
+        self.process = Some(ChildProcess::start(self.server_command().stderr(log)));
         wait_for("the node to start serving", || {
-            self.dir.log("n1").contains("serves:").then_some(())
+            self.dir.read_log("n1").contains("serves:").then_some(())
         });
     }
 
     fn stop(&mut self) {
-        let status = self.running.take().unwrap().stop(Signal::TERM);
-        assert_eq!(status.code(), Some(0), "{}", self.dir.log("n1"));
+        let status = self.process.take().unwrap().signal_and_wait(Signal::TERM);
+        assert_eq!(status.code(), Some(0), "{}", self.dir.read_log("n1"));
     }
 
     /// Runs a store client command, asserts that it succeeds, and returns its stdout.
     fn run_client(&self, args: &[&str]) -> String {
-        let argv = [args, &["--clients", &self.addrs[1], "--within", "60s"]].concat();
-        let Output { status, stdout, stderr } = program(&argv).output().unwrap();
+        let argv =
+            [args, &["--clients", &self.peer_and_client_addrs[1], "--within", "60s"]].concat();
+        let Output { status, stdout, stderr } = program_command(&argv).output().unwrap();
         let out = String::from_utf8_lossy(&stdout);
         let err = String::from_utf8_lossy(&stderr);
         assert_eq!(status.code(), Some(0), "{args:?}: {out}{err}");
@@ -106,9 +120,9 @@ impl Node {
 
 #[test]
 fn released_store_formats_open_without_data_loss() {
-    let _exclusive = exclusive();
-    for (number, (data_dir, expected)) in (1..).zip(fixtures("store")) {
-        let mut node = Node::copy("store", &data_dir, &format!("format-{number}"));
+    let _exclusive = lock_out_other_tests();
+    for (number, (data_dir, expected)) in (1..).zip(format_fixtures("store")) {
+        let mut node = FixtureNode::from_fixture("store", &data_dir, &format!("format-{number}"));
         node.start();
         assert_eq!(node.run_client(&["range"]), expected);
         node.run_client(&["put", "~new", "value"]);
@@ -123,8 +137,8 @@ fn released_store_formats_open_without_data_loss() {
 }
 
 /// Runs `query` with a temporary client of the broker.
-fn with_client<T>(node: &Node, query: impl AsyncFnOnce(&Cluster, &Consumer) -> T) -> T {
-    let [peer, client] = node.addrs.clone().map(Addr);
+fn with_client<T>(node: &FixtureNode, query: impl AsyncFnOnce(&Cluster, &Consumer) -> T) -> T {
+    let [peer, client] = node.peer_and_client_addrs.clone().map(Addr);
     let members = Members { me: 0, all: vec![Member::new(1, peer, client)] };
     let machine = Machine::diskless("reader").start().unwrap();
     let host = machine.host();
@@ -138,11 +152,11 @@ fn with_client<T>(node: &Node, query: impl AsyncFnOnce(&Cluster, &Consumer) -> T
 }
 
 /// Returns all records of a topic, one per line: partition, offset, value.
-async fn lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
+async fn fetch_topic_lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
     let lines = Mutex::new(String::new());
-    for partition in 0..cluster.topic(topic).await {
+    for partition in 0..cluster.wait_for_topic(topic).await {
         let place = PartitionId::new(topic, partition);
-        let read = consumer.read_all(&place, TIMEOUT, |fetched| {
+        let read = consumer.read_all(&place, WAIT_TIMEOUT, |fetched| {
             for (offset, value) in fetched.records {
                 let line = format!("{partition} {offset} {}\n", String::from_utf8_lossy(&value));
                 lines.lock().unwrap().push_str(&line);
@@ -154,39 +168,39 @@ async fn lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
 }
 
 /// Returns all records of the topic `records`, and a new producer id.
-fn records(node: &Node) -> (String, i64) {
+fn records_and_producer_id(node: &FixtureNode) -> (String, i64) {
     with_client(node, async |cluster, consumer| {
-        let lines = lines(cluster, consumer, "records").await;
-        (lines, cluster.producer_id(TIMEOUT).await.unwrap().0)
+        let lines = fetch_topic_lines(cluster, consumer, "records").await;
+        (lines, cluster.producer_id(WAIT_TIMEOUT).await.unwrap().0)
     })
 }
 
 /// Returns the records of the recreated topic `again`, and the group's committed offset in it.
-fn recreated_topic(node: &Node) -> (String, Option<i64>) {
+fn read_recreated_topic(node: &FixtureNode) -> (String, Option<i64>) {
     with_client(node, async |cluster, consumer| {
-        let lines = lines(cluster, consumer, "again").await;
+        let lines = fetch_topic_lines(cluster, consumer, "again").await;
         let place = PartitionId::new("again", 0);
-        let offset = cluster.committed("readers", &[place], TIMEOUT).await;
+        let offset = cluster.committed("readers", &[place], WAIT_TIMEOUT).await;
         (lines, offset.map(|all| all[0].1))
     })
 }
 
 #[test]
 fn released_broker_formats_open_without_data_loss() {
-    let _exclusive = exclusive();
-    for (number, (data_dir, expected)) in (1..).zip(fixtures("broker")) {
-        let mut node = Node::copy("broker", &data_dir, &format!("format-{number}"));
-        let before = files(&data_dir);
+    let _exclusive = lock_out_other_tests();
+    for (number, (data_dir, expected)) in (1..).zip(format_fixtures("broker")) {
+        let mut node = FixtureNode::from_fixture("broker", &data_dir, &format!("format-{number}"));
+        let before = read_all_files(&data_dir);
         // The last producer id that `formats/write` used.
         let mut latest = 4000;
         for _ in 0..2 {
             node.start();
-            let (records, producer) = records(&node);
+            let (records, producer) = records_and_producer_id(&node);
             assert_eq!(records, expected);
             assert!(producer > latest, "a producer id is never reused");
             latest = producer;
             node.stop();
-            let after = files(&node.data_dir());
+            let after = read_all_files(&node.data_dir());
             for (name, bytes) in before.iter().filter(|(name, _)| name.starts_with("log")) {
                 let kept = after.get(name).is_some_and(|now| now.starts_with(bytes));
                 assert!(kept, "{} was modified", name.display());
@@ -199,14 +213,17 @@ fn released_broker_formats_open_without_data_loss() {
 /// Covers the state that format 1 could not represent: see the end of `formats/write`.
 #[test]
 fn log_start_offset_and_committed_offsets_are_restored() {
-    let _exclusive = exclusive();
-    let (data_dir, _) = fixtures("broker").swap_remove(1);
+    let _exclusive = lock_out_other_tests();
+    let (data_dir, _) = format_fixtures("broker").swap_remove(1);
     // Use different addresses than the other broker test.
-    let addrs = [7001, 8001].map(|port| address(60, port));
-    let mut node = Node { addrs, ..Node::copy("broker", &data_dir, "format-2-more") };
+    let peer_and_client_addrs = [7001, 8001].map(|port| unique_loopback_addr(60, port));
+    let mut node = FixtureNode {
+        peer_and_client_addrs,
+        ..FixtureNode::from_fixture("broker", &data_dir, "format-2-more")
+    };
     for _ in 0..2 {
         node.start();
-        let (lines, offset) = recreated_topic(&node);
+        let (lines, offset) = read_recreated_topic(&node);
         let expected: String = (5..9).map(|n| format!("0 {n} there-{n}\n")).collect();
         assert_eq!((lines, offset), (expected, Some(7)));
         node.stop();
@@ -215,13 +232,13 @@ fn log_start_offset_and_committed_offsets_are_restored() {
 
 #[test]
 fn future_format_is_rejected_and_left_untouched() {
-    let _exclusive = exclusive();
+    let _exclusive = lock_out_other_tests();
     for kind in ["store", "broker"] {
-        let (data_dir, _) = fixtures(kind).pop().expect("a format");
-        let node = Node::copy(kind, &data_dir, "later");
+        let (data_dir, _) = format_fixtures(kind).pop().expect("a format");
+        let node = FixtureNode::from_fixture(kind, &data_dir, "later");
         fs::write(node.data_dir().join("kind"), format!("{kind} 1000\n")).unwrap();
-        let before = files(&node.data_dir());
-        let Output { status, stderr, .. } = node.command().output().unwrap();
+        let before = read_all_files(&node.data_dir());
+        let Output { status, stderr, .. } = node.server_command().output().unwrap();
         let message = String::from_utf8_lossy(&stderr);
         let supported = if kind == "store" { "format 1" } else { "formats 1 to 2" };
         let expected = format!(
@@ -230,7 +247,7 @@ fn future_format_is_rejected_and_left_untouched() {
             node.data_dir().display()
         );
         assert_eq!((status.code(), &*message), (Some(74), &*expected));
-        assert_eq!(files(&node.data_dir()), before, "no file is modified");
+        assert_eq!(read_all_files(&node.data_dir()), before, "no file is modified");
         print!("{message}");
     }
 }

@@ -18,7 +18,10 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use rustix::process::Signal;
 
-use crate::process::{Process, TIMEOUT, TestDir, address, exclusive, memory, program, wait_for};
+use crate::process::{
+    ChildProcess, TestDir, WAIT_TIMEOUT, lock_out_other_tests, proc_status_kb, program_command,
+    unique_loopback_addr, wait_for,
+};
 
 /// How long a response may take.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,32 +35,32 @@ const MAX_GROWTH_KB: u64 = 24 << 10;
 /// being read and one held back.
 const MAX_FLOOD_GROWTH_KB: u64 = 48 << 10;
 
-const PRODUCE: i16 = 0;
-const FETCH: i16 = 1;
-const LIST_OFFSETS: i16 = 2;
-const METADATA: i16 = 3;
-const API_VERSIONS: i16 = 18;
+const PRODUCE_API_KEY: i16 = 0;
+const FETCH_API_KEY: i16 = 1;
+const LIST_OFFSETS_API_KEY: i16 = 2;
+const METADATA_API_KEY: i16 = 3;
+const API_VERSIONS_API_KEY: i16 = 18;
 
 /// A broker process and its files, both removed when the test ends.
-struct Broker {
-    process: Process,
+struct BrokerProcess {
+    process: ChildProcess,
     dir: TestDir,
     addr: String,
 }
 
-impl Broker {
-    fn start() -> Broker {
+impl BrokerProcess {
+    fn start() -> BrokerProcess {
         let dir = TestDir::new("hostile");
-        let addr = address(46, 9092);
-        let mut node = program(&["broker", "--me", "1", "--clients", &addr]);
-        node.args(["--peers", &address(46, 9192)]).arg("--data").arg(dir.join("n1"));
+        let addr = unique_loopback_addr(46, 9092);
+        let mut node = program_command(&["broker", "--me", "1", "--clients", &addr]);
+        node.args(["--peers", &unique_loopback_addr(46, 9192)]).arg("--data").arg(dir.join("n1"));
         node.args(["--set", "num_partitions=1", "max_connections=400", "wal_profile=low"]);
         node.env("WAVETANK_LOG", "wavetank=debug,warn");
         // With one arena per thread, glibc's allocator retains up to twice as much memory.
-        node.env("MALLOC_ARENA_MAX", "1").stderr(File::create(dir.log_file("n1")).unwrap());
-        let broker = Broker { process: Process::start(&mut node), dir, addr };
+        node.env("MALLOC_ARENA_MAX", "1").stderr(File::create(dir.log_path("n1")).unwrap());
+        let broker = BrokerProcess { process: ChildProcess::start(&mut node), dir, addr };
         wait_for("the broker to start serving", || {
-            broker.dir.log("n1").contains("serves:").then_some(())
+            broker.dir.read_log("n1").contains("serves:").then_some(())
         });
         broker
     }
@@ -69,69 +72,69 @@ impl Broker {
         stream
     }
 
-    fn memory(&self, line: &str) -> u64 {
-        memory(self.process.id(), line)
+    fn proc_status_kb(&self, line: &str) -> u64 {
+        proc_status_kb(self.process.pid(), line)
     }
 
     /// Resets the process's peak RSS (`VmHWM`).
     fn reset_peak_rss(&self) {
-        std::fs::write(format!("/proc/{}/clear_refs", self.process.id()), "5").unwrap();
+        std::fs::write(format!("/proc/{}/clear_refs", self.process.pid()), "5").unwrap();
     }
 }
 
-fn frame(body: &[u8]) -> Vec<u8> {
+fn length_prefixed(body: &[u8]) -> Vec<u8> {
     [&(body.len() as i32).to_be_bytes()[..], body].concat()
 }
 
 /// Builds a request with a version 1 header, correlation id 7 and client id `x`.
-fn request(api: i16, version: i16, body: &[u8]) -> Vec<u8> {
+fn encode_request(api: i16, version: i16, body: &[u8]) -> Vec<u8> {
     let head = [api.to_be_bytes(), version.to_be_bytes()].concat();
-    frame(&[&head[..], &7i32.to_be_bytes(), &[0, 1], b"x", body].concat())
+    length_prefixed(&[&head[..], &7i32.to_be_bytes(), &[0, 1], b"x", body].concat())
 }
 
 /// Builds a Metadata v1 request for the topic `t`.
-fn metadata() -> Vec<u8> {
-    request(METADATA, 1, &[&1i32.to_be_bytes()[..], &[0, 1], b"t"].concat())
+fn metadata_request() -> Vec<u8> {
+    encode_request(METADATA_API_KEY, 1, &[&1i32.to_be_bytes()[..], &[0, 1], b"t"].concat())
 }
 
 /// Builds a Produce v3 request for partition 0 of `t`, with `declared_len` as the length of the
 /// records.
-fn produce_with_length(acks: i16, declared_len: i32, records: &[u8]) -> Vec<u8> {
+fn produce_request_with_len(acks: i16, declared_len: i32, records: &[u8]) -> Vec<u8> {
     let none = (-1i16).to_be_bytes();
     let one = 1i32.to_be_bytes();
     let acks = acks.to_be_bytes();
     let head = [&none[..], &acks, &5000i32.to_be_bytes(), &one, &[0, 1], b"t", &one].concat();
     let body = [&head[..], &0i32.to_be_bytes(), &declared_len.to_be_bytes(), records].concat();
-    request(PRODUCE, 3, &body)
+    encode_request(PRODUCE_API_KEY, 3, &body)
 }
 
-fn produce(records: &[u8]) -> Vec<u8> {
-    produce_with_length(1, records.len() as i32, records)
+fn produce_request(records: &[u8]) -> Vec<u8> {
+    produce_request_with_len(1, records.len() as i32, records)
 }
 
 /// Builds a Fetch v4 request for partition 0 of `t`, from offset 0.
-fn fetch(max_wait_ms: i32, min_bytes: i32, max_bytes: i32) -> Vec<u8> {
+fn fetch_request(max_wait_ms: i32, min_bytes: i32, max_bytes: i32) -> Vec<u8> {
     let numbers = |all: &[i32]| all.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<u8>>();
     let limits =
         [numbers(&[-1, max_wait_ms, min_bytes, max_bytes]), vec![0], numbers(&[1])].concat();
     let part = [numbers(&[1, 0]), 0i64.to_be_bytes().to_vec(), numbers(&[max_bytes])].concat();
-    request(FETCH, 4, &[&limits[..], &[0, 1], b"t", &part].concat())
+    encode_request(FETCH_API_KEY, 4, &[&limits[..], &[0, 1], b"t", &part].concat())
 }
 
 /// Builds a ListOffsets v1 request that repeats a timestamp lookup in partition 0 of `t`, `times`
 /// times.
-fn list_offsets(times: i32) -> Vec<u8> {
+fn list_offsets_request(times: i32) -> Vec<u8> {
     let part = [&0i32.to_be_bytes()[..], &(1i64 << 62).to_be_bytes()].concat();
     let head = [&(-1i32).to_be_bytes()[..], &1i32.to_be_bytes(), &[0, 1], b"t"].concat();
-    request(
-        LIST_OFFSETS,
+    encode_request(
+        LIST_OFFSETS_API_KEY,
         1,
         &[head, times.to_be_bytes().to_vec(), part.repeat(times as usize)].concat(),
     )
 }
 
 /// Builds a record batch with a valid CRC, however invalid its contents are.
-fn batch(codec: i16, count: i32, records: &[u8]) -> Vec<u8> {
+fn record_batch(codec: i16, count: i32, records: &[u8]) -> Vec<u8> {
     let mut checksummed = codec.to_be_bytes().to_vec();
     checksummed.extend((count.wrapping_sub(1)).to_be_bytes());
     checksummed.extend([0; 16]);
@@ -147,7 +150,7 @@ fn batch(codec: i16, count: i32, records: &[u8]) -> Vec<u8> {
 }
 
 /// A record with the value `v`, and no key or headers.
-const RECORD: [u8; 8] = [14, 0, 0, 0, 1, 2, b'v', 0];
+const MINIMAL_RECORD: [u8; 8] = [14, 0, 0, 0, 1, 2, b'v', 0];
 
 /// Compresses `head` followed by 256 MiB of zeros.
 fn gzip_bomb(head: &[u8]) -> Vec<u8> {
@@ -158,21 +161,21 @@ fn gzip_bomb(head: &[u8]) -> Vec<u8> {
 }
 
 /// The start of a record with no key and a value of almost 256 MiB.
-const LONG_RECORD: [u8; 14] =
+const HUGE_RECORD_PREFIX: [u8; 14] =
     [0x80, 0x80, 0x80, 0x80, 0x02, 0, 0, 0, 1, 0xe0, 0xff, 0xff, 0xff, 0x01];
 
 /// Builds a zstd frame whose header requests a window of 2^31 bytes. Its only block repeats one
 /// byte.
-fn zstd_window() -> Vec<u8> {
+fn huge_window_zstd_frame() -> Vec<u8> {
     let size = 100_000u32 << 3 | 0b011;
     [&[0x28, 0xb5, 0x2f, 0xfd, 0, 21 << 3][..], &size.to_le_bytes()[..3], &[0]].concat()
 }
 
 /// How the broker reacted to a request.
 #[derive(Debug, PartialEq, Eq)]
-enum Reaction {
+enum BrokerReaction {
     /// The broker closed the connection.
-    Closed,
+    ClosedConnection,
     /// A complete response, with its error code, if any.
     Response(Option<i16>),
     /// No response before the timeout.
@@ -180,10 +183,10 @@ enum Reaction {
 }
 
 /// Reads one response, and returns its body after the correlation id.
-fn read_response(stream: &mut TcpStream) -> Result<Vec<u8>, Reaction> {
+fn read_response(stream: &mut TcpStream) -> Result<Vec<u8>, BrokerReaction> {
     let ended = |why: std::io::Error| match why.kind() {
-        ErrorKind::WouldBlock | ErrorKind::TimedOut => Reaction::TimedOut,
-        _ => Reaction::Closed,
+        ErrorKind::WouldBlock | ErrorKind::TimedOut => BrokerReaction::TimedOut,
+        _ => BrokerReaction::ClosedConnection,
     };
     let mut len = [0; 4];
     stream.read_exact(&mut len).map_err(ended)?;
@@ -194,7 +197,7 @@ fn read_response(stream: &mut TcpStream) -> Result<Vec<u8>, Reaction> {
 }
 
 /// Returns the error code at offset `at` of a response body.
-fn error_at(body: &[u8], at: usize) -> Option<i16> {
+fn error_code_at(body: &[u8], at: usize) -> Option<i16> {
     body.get(at..)?.first_chunk().map(|two| i16::from_be_bytes(*two))
 }
 
@@ -208,68 +211,88 @@ const SECOND_LIST_OFFSETS_ERROR_AT: usize = 4 + 3 + 4 + 22 + 4;
 
 /// A malicious message: its description, its bytes, and the offset of the error code in its
 /// response.
-type Case = (&'static str, Vec<u8>, usize);
+type HostileMessage = (&'static str, Vec<u8>, usize);
 
-fn cases() -> Vec<Case> {
-    let good = batch(0, 1, &RECORD);
+fn hostile_messages() -> Vec<HostileMessage> {
+    let good = record_batch(0, 1, &MINIMAL_RECORD);
     let mut wrong = good.clone();
     wrong[20] ^= 1;
     let mut truncated = good.clone();
     truncated[8..12].copy_from_slice(&1_000_000i32.to_be_bytes());
-    let overlong = [&[0xff; 10][..], &[0x7f], &RECORD[1..]].concat();
+    let overlong = [&[0xff; 10][..], &[0x7f], &MINIMAL_RECORD[1..]].concat();
     let tags = {
-        let head = [METADATA.to_be_bytes(), 9i16.to_be_bytes()].concat();
-        frame(&[&head[..], &[0, 0, 0, 7, 0, 1], b"x", &[0xff, 0xff, 0xff, 0xff, 0x0f]].concat())
+        let head = [METADATA_API_KEY.to_be_bytes(), 9i16.to_be_bytes()].concat();
+        length_prefixed(
+            &[&head[..], &[0, 0, 0, 7, 0, 1], b"x", &[0xff, 0xff, 0xff, 0xff, 0x0f]].concat(),
+        )
     };
-    let many = |count: i32| request(METADATA, 1, &count.to_be_bytes());
+    let many = |count: i32| encode_request(METADATA_API_KEY, 1, &count.to_be_bytes());
     vec![
         ("a length of -1", (-1i32).to_be_bytes().to_vec(), 0),
         ("a length of 2^31-1", i32::MAX.to_be_bytes().to_vec(), 0),
-        ("an empty frame", frame(&[]), 0),
+        ("an empty frame", length_prefixed(&[]), 0),
         ("an array of 2^31-1 topics", many(i32::MAX), usize::MAX),
         ("an array of -2 topics", many(-2), usize::MAX),
         ("2^32-1 tagged fields", tags, usize::MAX),
         (
             "a declared records length of 2^31-1 bytes",
-            produce_with_length(1, i32::MAX, &good),
+            produce_request_with_len(1, i32::MAX, &good),
             PRODUCE_ERROR_AT,
         ),
-        ("a truncated batch", produce(&truncated), PRODUCE_ERROR_AT),
-        ("a batch with a wrong checksum", produce(&wrong), PRODUCE_ERROR_AT),
+        ("a truncated batch", produce_request(&truncated), PRODUCE_ERROR_AT),
+        ("a batch with a wrong checksum", produce_request(&wrong), PRODUCE_ERROR_AT),
         (
             "a batch that declares 2^31-1 records but has 1",
-            produce(&batch(0, i32::MAX, &RECORD)),
+            produce_request(&record_batch(0, i32::MAX, &MINIMAL_RECORD)),
             PRODUCE_ERROR_AT,
         ),
-        ("a record length of eleven bytes", produce(&batch(0, 1, &overlong)), PRODUCE_ERROR_AT),
-        ("256 MiB of zeros in gzip", produce(&batch(1, 1, &gzip_bomb(&[]))), PRODUCE_ERROR_AT),
+        (
+            "a record length of eleven bytes",
+            produce_request(&record_batch(0, 1, &overlong)),
+            PRODUCE_ERROR_AT,
+        ),
+        (
+            "256 MiB of zeros in gzip",
+            produce_request(&record_batch(1, 1, &gzip_bomb(&[]))),
+            PRODUCE_ERROR_AT,
+        ),
         (
             "a record of 256 MiB in gzip",
-            produce(&batch(1, 1, &gzip_bomb(&LONG_RECORD))),
+            produce_request(&record_batch(1, 1, &gzip_bomb(&HUGE_RECORD_PREFIX))),
             PRODUCE_ERROR_AT,
         ),
-        ("a zstd window of 2 GiB", produce(&batch(4, 1, &zstd_window())), PRODUCE_ERROR_AT),
+        (
+            "a zstd window of 2 GiB",
+            produce_request(&record_batch(4, 1, &huge_window_zstd_frame())),
+            PRODUCE_ERROR_AT,
+        ),
         (
             "30,000 timestamp lookups in one partition",
-            list_offsets(30_000),
+            list_offsets_request(30_000),
             SECOND_LIST_OFFSETS_ERROR_AT,
         ),
-        ("ApiVersions of version 99", request(API_VERSIONS, 99, &[]), 0),
-        ("a request with API key 32767", request(i16::MAX, 0, &[]), 0),
+        ("ApiVersions of version 99", encode_request(API_VERSIONS_API_KEY, 99, &[]), 0),
+        ("a request with API key 32767", encode_request(i16::MAX, 0, &[]), 0),
     ]
 }
 
 /// Prints one row of the results table. Returns the peak memory growth in kB.
-fn print_row(broker: &Broker, what: &str, reaction: &Reaction, begin: Instant, before: u64) -> u64 {
-    let grown = broker.memory("VmHWM").saturating_sub(before);
+fn print_result_row(
+    broker: &BrokerProcess,
+    what: &str,
+    reaction: &BrokerReaction,
+    begin: Instant,
+    before: u64,
+) -> u64 {
+    let grown = broker.proc_status_kb("VmHWM").saturating_sub(before);
     let reaction = match reaction {
-        Reaction::Closed => "closed".to_string(),
-        Reaction::Response(Some(code)) => format!("error {code}"),
-        Reaction::Response(None) => "response".to_string(),
-        Reaction::TimedOut => "timeout".to_string(),
+        BrokerReaction::ClosedConnection => "closed".to_string(),
+        BrokerReaction::Response(Some(code)) => format!("error {code}"),
+        BrokerReaction::Response(None) => "response".to_string(),
+        BrokerReaction::TimedOut => "timeout".to_string(),
     };
     let time = begin.elapsed();
-    let after = broker.memory("VmRSS") as i64 - before as i64;
+    let after = broker.proc_status_kb("VmRSS") as i64 - before as i64;
     println!(
         "{what:48} {reaction:10} {:9.1} ms {grown:7} kB {after:7} kB",
         time.as_secs_f64() * 1e3
@@ -278,75 +301,79 @@ fn print_row(broker: &Broker, what: &str, reaction: &Reaction, begin: Instant, b
 }
 
 /// Runs `work`, prints its result, and asserts that memory grows by at most `MAX_GROWTH_KB`.
-fn measured(broker: &Broker, what: &str, work: impl FnOnce() -> Reaction) -> Reaction {
-    measured_within(MAX_GROWTH_KB, broker, what, work)
+fn assert_memory_bounded(
+    broker: &BrokerProcess,
+    what: &str,
+    work: impl FnOnce() -> BrokerReaction,
+) -> BrokerReaction {
+    assert_memory_within(MAX_GROWTH_KB, broker, what, work)
 }
 
-fn measured_within(
+fn assert_memory_within(
     max_growth_kb: u64,
-    broker: &Broker,
+    broker: &BrokerProcess,
     what: &str,
-    work: impl FnOnce() -> Reaction,
-) -> Reaction {
+    work: impl FnOnce() -> BrokerReaction,
+) -> BrokerReaction {
     broker.reset_peak_rss();
-    let before = broker.memory("VmRSS");
+    let before = broker.proc_status_kb("VmRSS");
     let begin = Instant::now();
     let reaction = work();
-    let grown = print_row(broker, what, &reaction, begin, before);
+    let grown = print_result_row(broker, what, &reaction, begin, before);
     assert!(grown <= max_growth_kb, "{what}: {grown} kB");
     reaction
 }
 
 /// Sends one message on a new connection, and reads the response.
-fn send_one(broker: &Broker, bytes: &[u8], error: usize) -> Reaction {
+fn send_on_new_connection(broker: &BrokerProcess, bytes: &[u8], error: usize) -> BrokerReaction {
     let mut stream = broker.connect();
     // Ignore write errors: the broker may close the connection after the first bytes.
     let _ = stream.write_all(bytes);
     match read_response(&mut stream) {
-        Ok(body) => Reaction::Response(error_at(&body, error).filter(|code| *code != 0)),
+        Ok(body) => BrokerReaction::Response(error_code_at(&body, error).filter(|code| *code != 0)),
         Err(reaction) => reaction,
     }
 }
 
 /// Sends requests without reading the responses, for as long as the broker accepts them.
-fn never_reads(broker: &Broker) -> Reaction {
+fn send_without_reading(broker: &BrokerProcess) -> BrokerReaction {
     let mut stream = broker.connect();
-    let requests = fetch(0, 0, i32::MAX).repeat(1000);
+    let requests = fetch_request(0, 0, i32::MAX).repeat(1000);
     stream.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
     for _ in 0..200 {
         match stream.write_all(&requests) {
             Ok(()) => {}
-            Err(why) if why.kind() == ErrorKind::WouldBlock => return Reaction::TimedOut,
-            Err(_) => return Reaction::Closed,
+            Err(why) if why.kind() == ErrorKind::WouldBlock => return BrokerReaction::TimedOut,
+            Err(_) => return BrokerReaction::ClosedConnection,
         }
     }
-    Reaction::Response(None)
+    BrokerReaction::Response(None)
 }
 
 /// Produces records faster than the disk can write them, from four clients with `acks=0`. Each then
 /// sends a Metadata request, whose response shows that the broker has read everything.
-fn flood(broker: &Broker) -> Reaction {
+fn flood_with_records(broker: &BrokerProcess) -> BrokerReaction {
     let record =
         [&[0x90, 0x89, 0x7a, 0, 0, 0, 1, 0x80, 0x89, 0x7a][..], &[b'v'; 1_000_000], &[0]].concat();
-    let records = batch(0, 1, &record);
+    let records = record_batch(0, 1, &record);
     let write = || {
         let mut stream = broker.connect();
-        let frame = produce_with_length(0, records.len() as i32, &records);
-        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let frame = produce_request_with_len(0, records.len() as i32, &records);
+        stream.set_write_timeout(Some(WAIT_TIMEOUT)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         (0..150).for_each(|_| stream.write_all(&frame).unwrap());
-        stream.write_all(&metadata()).unwrap();
-        read_response(&mut stream).map_or_else(|ended| ended, |_| Reaction::Response(None))
+        stream.write_all(&metadata_request()).unwrap();
+        read_response(&mut stream).map_or_else(|ended| ended, |_| BrokerReaction::Response(None))
     };
     std::thread::scope(|scope| {
         let all: Vec<_> = (0..4).map(|_| scope.spawn(write)).collect();
         let response = all.into_iter().map(|one| one.join().unwrap());
-        response.fold(Reaction::Response(None), |all, one| if one == all { all } else { one })
+        response.fold(BrokerReaction::Response(None), |all, one| if one == all { all } else { one })
     })
 }
 
-/// Opens `count` idle connections. Returns `Closed` if the broker closes at least half of them.
-fn open_idle_connections(broker: &Broker, count: usize) -> Reaction {
+/// Opens `count` idle connections. Returns `ClosedConnection` if the broker closes at least half of them.
+fn open_idle_connections(broker: &BrokerProcess, count: usize) -> BrokerReaction {
     let mut all: Vec<TcpStream> = (0..count).map(|_| broker.connect()).collect();
     let mut closed = 0;
     for stream in &mut all {
@@ -357,36 +384,39 @@ fn open_idle_connections(broker: &Broker, count: usize) -> Reaction {
             Err(why) => why.kind() != ErrorKind::WouldBlock,
         });
     }
-    if closed >= count / 2 { Reaction::Closed } else { Reaction::TimedOut }
+    if closed >= count / 2 { BrokerReaction::ClosedConnection } else { BrokerReaction::TimedOut }
 }
 
 /// Asserts that a record can be produced and fetched.
-fn assert_round_trip(broker: &Broker) {
+fn assert_round_trip(broker: &BrokerProcess) {
     wait_for("the topic to have a leader", || {
         let mut stream = broker.connect();
-        stream.write_all(&metadata()).unwrap();
+        stream.write_all(&metadata_request()).unwrap();
         read_response(&mut stream).unwrap();
-        stream.write_all(&produce(&batch(0, 1, &RECORD))).unwrap();
+        stream.write_all(&produce_request(&record_batch(0, 1, &MINIMAL_RECORD))).unwrap();
         let response = read_response(&mut stream).unwrap();
-        (error_at(&response, PRODUCE_ERROR_AT) == Some(0)).then_some(())
+        (error_code_at(&response, PRODUCE_ERROR_AT) == Some(0)).then_some(())
     });
     let mut stream = broker.connect();
-    stream.write_all(&fetch(100, 1, 1 << 20)).unwrap();
+    stream.write_all(&fetch_request(100, 1, 1 << 20)).unwrap();
     let response = read_response(&mut stream).unwrap();
-    assert!(response.windows(RECORD.len()).any(|some| some == RECORD), "{response:?}");
+    assert!(
+        response.windows(MINIMAL_RECORD.len()).any(|some| some == MINIMAL_RECORD),
+        "{response:?}"
+    );
 }
 
 /// Starts slow attacks, which trickle single bytes of a message that never completes. They run
 /// concurrently with the other cases.
 fn start_slow_attacks(
-    broker: &Broker,
-) -> Vec<std::thread::JoinHandle<(&'static str, Reaction, Duration)>> {
+    broker: &BrokerProcess,
+) -> Vec<std::thread::JoinHandle<(&'static str, BrokerReaction, Duration)>> {
     let attack = |what: &'static str, initial_bytes: usize, pause: Duration| {
         let mut stream = broker.connect();
-        let bytes = produce(&vec![0; 1_000_000]);
+        let bytes = produce_request(&vec![0; 1_000_000]);
         // Send a complete request first, so that this connection is not evicted in favour of the
         // idle ones.
-        stream.write_all(&metadata()).unwrap();
+        stream.write_all(&metadata_request()).unwrap();
         read_response(&mut stream).unwrap();
         std::thread::spawn(move || {
             let begin = Instant::now();
@@ -396,11 +426,11 @@ fn start_slow_attacks(
                 if begin.elapsed() > PARTIAL_FRAME_TIMEOUT || stream.write_all(&[*byte]).is_err() {
                     break;
                 }
-                if let Err(Reaction::Closed) = read_response(&mut stream) {
-                    return (what, Reaction::Closed, begin.elapsed());
+                if let Err(BrokerReaction::ClosedConnection) = read_response(&mut stream) {
+                    return (what, BrokerReaction::ClosedConnection, begin.elapsed());
                 }
             }
-            (what, Reaction::TimedOut, begin.elapsed())
+            (what, BrokerReaction::TimedOut, begin.elapsed())
         })
     };
     vec![
@@ -411,47 +441,58 @@ fn start_slow_attacks(
 
 #[test]
 fn malicious_messages_are_rejected_with_bounded_memory() {
-    let _exclusive = exclusive();
-    let broker = Broker::start();
+    let _exclusive = lock_out_other_tests();
+    let broker = BrokerProcess::start();
     assert_round_trip(&broker);
-    let baseline_rss = broker.memory("VmRSS");
+    let baseline_rss = broker.proc_status_kb("VmRSS");
     let slow = start_slow_attacks(&broker);
     println!("\n{:48} {:10} {:>12} {:>10} {:>10}", "", "response", "time", "peak", "retained");
-    for (what, bytes, error) in cases() {
+    for (what, bytes, error) in hostile_messages() {
         let begin = Instant::now();
-        let reaction = measured(&broker, what, || send_one(&broker, &bytes, error));
-        let refused = matches!(reaction, Reaction::Closed | Reaction::Response(Some(_)));
+        let reaction =
+            assert_memory_bounded(&broker, what, || send_on_new_connection(&broker, &bytes, error));
+        let refused = matches!(
+            reaction,
+            BrokerReaction::ClosedConnection | BrokerReaction::Response(Some(_))
+        );
         assert!(refused && begin.elapsed() < RESPONSE_TIMEOUT, "{what}: {reaction:?}");
     }
     let huge_fetch = "a fetch with max_bytes of 2^31-1";
-    let reaction =
-        measured(&broker, huge_fetch, || send_one(&broker, &fetch(0, 0, i32::MAX), usize::MAX));
-    assert_eq!(reaction, Reaction::Response(None));
-    let long_fetch = "a fetch that waits 24 days for 2^31-1 bytes";
-    measured(&broker, long_fetch, || {
-        send_one(&broker, &fetch(i32::MAX, i32::MAX, i32::MAX), usize::MAX)
+    let reaction = assert_memory_bounded(&broker, huge_fetch, || {
+        send_on_new_connection(&broker, &fetch_request(0, 0, i32::MAX), usize::MAX)
     });
-    let unread =
-        measured(&broker, "200,000 fetches with unread responses", || never_reads(&broker));
+    assert_eq!(reaction, BrokerReaction::Response(None));
+    let long_fetch = "a fetch that waits 24 days for 2^31-1 bytes";
+    assert_memory_bounded(&broker, long_fetch, || {
+        send_on_new_connection(&broker, &fetch_request(i32::MAX, i32::MAX, i32::MAX), usize::MAX)
+    });
+    let unread = assert_memory_bounded(&broker, "200,000 fetches with unread responses", || {
+        send_without_reading(&broker)
+    });
     assert_ne!(
         unread,
-        Reaction::Response(None),
+        BrokerReaction::Response(None),
         "the broker accepted all requests without backpressure"
     );
-    let before = broker.memory("VmRSS");
-    measured(&broker, "once more", || never_reads(&broker));
-    let leaked = broker.memory("VmRSS").saturating_sub(before);
+    let before = broker.proc_status_kb("VmRSS");
+    assert_memory_bounded(&broker, "once more", || send_without_reading(&broker));
+    let leaked = broker.proc_status_kb("VmRSS").saturating_sub(before);
     assert!(leaked < MAX_GROWTH_KB / 4, "the memory was not released: {leaked} kB");
     let all = "600 MB of records with acks=0";
-    let taken = measured_within(MAX_FLOOD_GROWTH_KB, &broker, all, || flood(&broker));
-    assert_eq!(taken, Reaction::Response(None), "no record is rejected");
+    let taken =
+        assert_memory_within(MAX_FLOOD_GROWTH_KB, &broker, all, || flood_with_records(&broker));
+    assert_eq!(taken, BrokerReaction::Response(None), "no record is rejected");
     // Recent records stay cached for readers, and the allocator retains some more. A second flood
     // adds nothing.
-    let baseline_rss = broker.memory("VmRSS").max(baseline_rss);
-    let again = measured_within(MAX_FLOOD_GROWTH_KB, &broker, "once more", || flood(&broker));
-    assert_eq!(again, Reaction::Response(None), "no record is rejected");
-    let many = measured(&broker, "2,000 idle connections", || open_idle_connections(&broker, 2000));
-    assert_eq!(many, Reaction::Closed);
+    let baseline_rss = broker.proc_status_kb("VmRSS").max(baseline_rss);
+    let again = assert_memory_within(MAX_FLOOD_GROWTH_KB, &broker, "once more", || {
+        flood_with_records(&broker)
+    });
+    assert_eq!(again, BrokerReaction::Response(None), "no record is rejected");
+    let many = assert_memory_bounded(&broker, "2,000 idle connections", || {
+        open_idle_connections(&broker, 2000)
+    });
+    assert_eq!(many, BrokerReaction::ClosedConnection);
     for attack in slow {
         let (what, reaction, time) = attack.join().unwrap();
         println!(
@@ -459,16 +500,17 @@ fn malicious_messages_are_rejected_with_bounded_memory() {
             format!("{reaction:?}").to_lowercase(),
             time.as_secs_f64() * 1e3
         );
-        assert_eq!(reaction, Reaction::Closed, "{what}");
+        assert_eq!(reaction, BrokerReaction::ClosedConnection, "{what}");
     }
     assert_round_trip(&broker);
     let left = wait_for("memory to be released", || {
-        Some(broker.memory("VmRSS").saturating_sub(baseline_rss)).filter(|kb| *kb <= MAX_GROWTH_KB)
+        Some(broker.proc_status_kb("VmRSS").saturating_sub(baseline_rss))
+            .filter(|kb| *kb <= MAX_GROWTH_KB)
     });
     println!("final memory use is {left} kB above the baseline");
-    let Broker { process, dir, .. } = broker;
-    assert_eq!(process.stop(Signal::TERM).code(), Some(0));
-    let log = dir.log("n1");
+    let BrokerProcess { process, dir, .. } = broker;
+    assert_eq!(process.signal_and_wait(Signal::TERM).code(), Some(0));
+    let log = dir.read_log("n1");
     let is_logged =
         log.lines().any(|line| line.contains("a frame of -1 bytes") && line.contains("peer="));
     assert!(is_logged, "the log names the disconnected peer and the reason");

@@ -8,29 +8,29 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use crate::process::{Process, TestDir, exclusive, program, wait_for};
+use crate::process::{ChildProcess, TestDir, lock_out_other_tests, program_command, wait_for};
 
 /// Opens `/dev/full`, on which every write fails with `ENOSPC`.
-fn full() -> Stdio {
+fn dev_full() -> Stdio {
     File::options().write(true).open("/dev/full").unwrap().into()
 }
 
 /// Returns a pipe whose read end is closed.
-fn broken() -> Stdio {
+fn broken_pipe() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     writer.into()
 }
 
 /// Builds a command for the program with these arguments, discarding its stdout.
-fn quiet(args: &[&str]) -> Command {
-    let mut command = program(args);
+fn command_without_stdout(args: &[&str]) -> Command {
+    let mut command = program_command(args);
     command.stdout(Stdio::null());
     command
 }
 
-fn exit_code(command: &mut Command) -> Option<i32> {
-    Process::start(command).wait_for_exit().code()
+fn run_for_exit_code(command: &mut Command) -> Option<i32> {
+    ChildProcess::start(command).wait_for_exit().code()
 }
 
 /// Runs a single-member node on two free ports with the given stderr, checks its clients' exit
@@ -41,22 +41,24 @@ fn exercise_node(name: &str, stderr: Stdio, signal: Signal) {
     let [peer, client] = listeners.map(|it| it.local_addr().unwrap().to_string());
     let data = dir.display().to_string();
     let args = ["store", "--me", "1", "--data", &data, "--peers", &peer, "--clients", &client];
-    let node = Process::start(quiet(&args).stderr(stderr));
+    let node = ChildProcess::start(command_without_stdout(&args).stderr(stderr));
     wait_for("the node to listen", || TcpStream::connect(&client).ok());
     let run_client = |args: &[&str], stdout: Option<Stdio>, stderr: Stdio| {
         let args = [args, &["--clients", &client, "--within", "30s"]].concat();
-        exit_code(program(&args).stdout(stdout.unwrap_or_else(Stdio::null)).stderr(stderr))
+        run_for_exit_code(
+            program_command(&args).stdout(stdout.unwrap_or_else(Stdio::null)).stderr(stderr),
+        )
     };
-    assert_eq!(run_client(&["put", "key", "value"], None, full()), Some(0));
-    assert_eq!(run_client(&["get", "nokey"], None, full()), Some(1));
-    assert_eq!(run_client(&["get", "nokey"], None, broken()), Some(1));
-    assert_eq!(run_client(&["get", "key"], Some(full()), broken()), Some(74));
-    assert_eq!(run_client(&["status"], Some(full()), full()), Some(74));
-    assert_eq!(node.stop(signal).code(), Some(0), "graceful shutdown");
+    assert_eq!(run_client(&["put", "key", "value"], None, dev_full()), Some(0));
+    assert_eq!(run_client(&["get", "nokey"], None, dev_full()), Some(1));
+    assert_eq!(run_client(&["get", "nokey"], None, broken_pipe()), Some(1));
+    assert_eq!(run_client(&["get", "key"], Some(dev_full()), broken_pipe()), Some(74));
+    assert_eq!(run_client(&["status"], Some(dev_full()), dev_full()), Some(74));
+    assert_eq!(node.signal_and_wait(signal).code(), Some(0), "graceful shutdown");
 }
 
 /// Returns SIGHUP, or SIGTERM if this test runs under `nohup`, where nodes ignore SIGHUP.
-fn hangup() -> Signal {
+fn sighup_or_sigterm() -> Signal {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
     let ignored = u64::from_str_radix(mask.trim(), 16).unwrap() & 1 == 1;
@@ -65,19 +67,22 @@ fn hangup() -> Signal {
 
 #[test]
 fn node_keeps_running_with_unwritable_stderr() {
-    let _exclusive = exclusive();
-    exercise_node("full", full(), Signal::TERM);
-    exercise_node("broken", broken(), hangup());
+    let _exclusive = lock_out_other_tests();
+    exercise_node("full", dev_full(), Signal::TERM);
+    exercise_node("broken", broken_pipe(), sighup_or_sigterm());
 }
 
 #[test]
 fn usage_errors_keep_their_exit_code_with_unwritable_stderr() {
-    let _exclusive = exclusive();
-    for stderr in [full(), broken()] {
-        assert_eq!(exit_code(quiet(&["sttus"]).stderr(stderr)), Some(64));
+    let _exclusive = lock_out_other_tests();
+    for stderr in [dev_full(), broken_pipe()] {
+        assert_eq!(run_for_exit_code(command_without_stdout(&["sttus"]).stderr(stderr)), Some(64));
     }
     for args in [&["store"][..], &["get", "k"], &["get", "k", "--clients", "nonsense"]] {
-        assert_eq!(exit_code(quiet(args).stderr(full())), Some(64));
+        assert_eq!(run_for_exit_code(command_without_stdout(args).stderr(dev_full())), Some(64));
     }
-    assert_eq!(exit_code(program(&["--help"]).stdout(full()).stderr(full())), Some(74));
+    assert_eq!(
+        run_for_exit_code(program_command(&["--help"]).stdout(dev_full()).stderr(dev_full())),
+        Some(74)
+    );
 }

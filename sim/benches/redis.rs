@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// The number of requests per run. It must match `redis.toml`.
-pub const REQUESTS: u32 = 20_000;
+pub const REQUESTS_PER_RUN: u32 = 20_000;
 
 /// Returns the CPU time of this process and of the children that it has waited for, with a
 /// resolution of 10 ms. See `/proc/PID/stat` in proc(5).
@@ -29,7 +29,7 @@ fn spawn_server(port: u16) -> Option<Child> {
 }
 
 /// Sends the requests to a native redis-server, and returns the total CPU time.
-pub fn native_cpu_time() -> Option<Duration> {
+pub fn measure_native_cpu_time() -> Option<Duration> {
     let port = TcpListener::bind("127.0.0.1:0").ok()?.local_addr().ok()?.port();
     let before = cpu_time_with_children();
     let mut server = spawn_server(port)?;
@@ -45,7 +45,7 @@ pub fn native_cpu_time() -> Option<Duration> {
 
 fn send_requests(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
-    for n in 0..REQUESTS {
+    for n in 0..REQUESTS_PER_RUN {
         let key = format!("c0-{:03}", n % 1000);
         let value = format!("{n:06}:{n:06}");
         let request = format!("*3\r\n$3\r\nSET\r\n$6\r\n{key}\r\n$13\r\n{value}\r\n");

@@ -4,77 +4,93 @@
 //! A row named "ten times ..." scales up a row above it, and should have the same cost per poll.
 
 /// A small cluster without faults. Each row sets its workload.
-const QUIET: &str = "sim/benches/quiet.toml";
+const QUIET_SCENARIO: &str = "sim/benches/quiet.toml";
 /// The same cluster with mild faults, and with checks.
-const WITH_FAULTS: &str = "sim/benches/troubled.toml";
+const FAULTS_SCENARIO: &str = "sim/benches/troubled.toml";
 
 /// A row of the table.
 #[derive(Clone, Copy)]
-pub struct Row<'a> {
+pub struct BenchRow<'a> {
     pub name: &'a str,
     pub scenario: &'a str,
     pub overrides: &'a [(&'a str, &'a str)],
-    pub seeds: u64,
+    pub seed_count: u64,
     /// The target CPU time per seed.
-    pub budget: &'a str,
+    pub cpu_time_budget: &'a str,
     /// Whether CI also counts this row's instructions, which takes a few seconds.
     pub checked_in_ci: bool,
 }
 
-impl<'a> Row<'a> {
+impl<'a> BenchRow<'a> {
     /// Creates a row for a scenario without overrides.
-    pub const fn new(scenario: &'a str, seeds: u64) -> Row<'a> {
-        Row { name: scenario, scenario, overrides: &[], seeds, budget: "", checked_in_ci: false }
+    pub const fn new(scenario: &'a str, seed_count: u64) -> BenchRow<'a> {
+        BenchRow {
+            name: scenario,
+            scenario,
+            overrides: &[],
+            seed_count,
+            cpu_time_budget: "",
+            checked_in_ci: false,
+        }
     }
 
-    const fn with_overrides(self, name: &'a str, overrides: &'a [(&'a str, &'a str)]) -> Row<'a> {
-        Row { name, overrides, ..self }
+    const fn with_overrides(
+        self,
+        name: &'a str,
+        overrides: &'a [(&'a str, &'a str)],
+    ) -> BenchRow<'a> {
+        BenchRow { name, overrides, ..self }
     }
 
-    const fn with_budget(self, budget: &'a str) -> Row<'a> {
-        Row { budget, ..self }
+    const fn with_budget(self, cpu_time_budget: &'a str) -> BenchRow<'a> {
+        BenchRow { cpu_time_budget, ..self }
     }
 
-    const fn check_in_ci(self) -> Row<'a> {
-        Row { checked_in_ci: true, ..self }
+    const fn check_in_ci(self) -> BenchRow<'a> {
+        BenchRow { checked_in_ci: true, ..self }
     }
 }
 
-const STARTUP_ONLY: &[(&str, &str)] = &[("boot", "1ms"), ("duration", "1ms"), ("settle", "1ms")];
-const IDLE: &[(&str, &str)] = &[("count", "1"), ("clients", "1"), ("think", "10s")];
+const STARTUP_ONLY_OVERRIDES: &[(&str, &str)] =
+    &[("boot", "1ms"), ("duration", "1ms"), ("settle", "1ms")];
+const IDLE_OVERRIDES: &[(&str, &str)] = &[("count", "1"), ("clients", "1"), ("think", "10s")];
 
 /// The largest scenario comes first, because peak memory is read after the first row.
-pub const ROWS: &[Row<'static>] = &[
-    Row::new("snapshot_starves_heartbeat", 1),
-    Row::new("fsync_stall_loses_lease", 1),
-    Row::new("interval_bloats_wal", 1),
-    Row::new("swarm", 10).with_budget("30 ms").check_in_ci(),
-    Row::new("swarm_broker", 3).check_in_ci(),
-    Row::new("swarm_busy", 3),
-    Row::new("swarm_calm", 3),
-    Row::new("swarm_members", 3),
-    Row::new("swarm_service", 3),
-    Row::new("swarm_three", 3),
-    Row::new(QUIET, 50)
-        .with_overrides("start-up of a seed", STARTUP_ONLY)
+pub const BENCH_ROWS: &[BenchRow<'static>] = &[
+    BenchRow::new("snapshot_starves_heartbeat", 1),
+    BenchRow::new("fsync_stall_loses_lease", 1),
+    BenchRow::new("interval_bloats_wal", 1),
+    BenchRow::new("swarm", 10).with_budget("30 ms").check_in_ci(),
+    BenchRow::new("swarm_broker", 3).check_in_ci(),
+    BenchRow::new("swarm_busy", 3),
+    BenchRow::new("swarm_calm", 3),
+    BenchRow::new("swarm_members", 3),
+    BenchRow::new("swarm_service", 3),
+    BenchRow::new("swarm_three", 3),
+    BenchRow::new(QUIET_SCENARIO, 50)
+        .with_overrides("start-up of a seed", STARTUP_ONLY_OVERRIDES)
         .with_budget("0.2 ms")
         .check_in_ci(),
-    Row::new(QUIET, 10)
-        .with_overrides("five idle nodes, 10 s", IDLE)
+    BenchRow::new(QUIET_SCENARIO, 10)
+        .with_overrides("five idle nodes, 10 s", IDLE_OVERRIDES)
         .with_budget("4 ms")
         .check_in_ci(),
-    Row::new(QUIET, 2).with_overrides("10,000 proposals", &[]).with_budget("80 ms").check_in_ci(),
-    Row::new(QUIET, 1).with_overrides(
+    BenchRow::new(QUIET_SCENARIO, 2)
+        .with_overrides("10,000 proposals", &[])
+        .with_budget("80 ms")
+        .check_in_ci(),
+    BenchRow::new(QUIET_SCENARIO, 1).with_overrides(
         "ten times the log",
         &[("count", "100000"), ("cluster.config.snapshot_every", "1000000")],
     ),
-    Row::new(WITH_FAULTS, 2).with_overrides("20 s with 20 faults, all checks", &[]),
-    Row::new(WITH_FAULTS, 1).with_overrides(
+    BenchRow::new(FAULTS_SCENARIO, 2).with_overrides("20 s with 20 faults, all checks", &[]),
+    BenchRow::new(FAULTS_SCENARIO, 1).with_overrides(
         "ten times the history",
         &[("duration", "200s"), ("count", "20000"), ("fault.0.when", "0s..199s")],
     ),
-    Row::new(WITH_FAULTS, 2).with_overrides("ten times the faults", &[("fault.0.times", "200")]),
-    Row::new("sim/benches/brokers.toml", 1)
+    BenchRow::new(FAULTS_SCENARIO, 2)
+        .with_overrides("ten times the faults", &[("fault.0.times", "200")]),
+    BenchRow::new("sim/benches/brokers.toml", 1)
         .with_overrides("50,000 records/s into five brokers, 10 s", &[])
         .with_budget("2 s"),
 ];

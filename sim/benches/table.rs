@@ -5,36 +5,36 @@
 use std::time::Duration;
 
 /// A row is reported only if its instruction count changes by more than this percentage.
-const THRESHOLD_PERCENT: f64 = 3.0;
+const CHANGE_THRESHOLD_PERCENT: f64 = 3.0;
 
 /// The table's header.
-pub const HEAD: &str = "\
+pub const TABLE_HEADER: &str = "\
 | a seed of | processor time | budget | thousand instructions | per frame | per sync | per poll |
 | --- | ---: | ---: | ---: | ---: | ---: | ---: |";
 
 /// The cost of one seed.
 pub struct SeedCost {
-    pub time: Duration,
+    pub cpu_time: Duration,
     pub instructions: Option<u64>,
     /// The seed's numbers of messages, fsyncs and polls.
-    pub counts: [u64; 3],
+    pub messages_fsyncs_polls: [u64; 3],
 }
 
 /// Formats one row of the table.
-pub fn line(name: &str, budget: &str, cost: &SeedCost) -> String {
+pub fn format_row(name: &str, budget: &str, cost: &SeedCost) -> String {
     let per = |count: u64| {
         let each = cost.instructions.and_then(|thousands| thousands.checked_div(count));
         each.map_or("-".to_string(), |each| each.to_string())
     };
-    let time = cost.time;
+    let time = cost.cpu_time;
     let thousands = per(1000);
-    let parts = cost.counts.map(per).join(" | ");
+    let parts = cost.messages_fsyncs_polls.map(per).join(" | ");
     format!("| {name} | {time:.2?} | {budget} | {thousands} | {parts} |")
 }
 
 /// Describes how `instructions` differs from the named row of the saved table. Returns `None` if
 /// the difference is within the threshold.
-pub fn change(saved: &str, name: &str, instructions: u64) -> Option<String> {
+pub fn describe_change(saved: &str, name: &str, instructions: u64) -> Option<String> {
     let cells = saved.lines().map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
     let row = cells.into_iter().find(|cells| cells.get(1) == Some(&name));
     let Some(before) = row.and_then(|cells| cells.get(4)?.parse::<u64>().ok()) else {
@@ -43,7 +43,7 @@ pub fn change(saved: &str, name: &str, instructions: u64) -> Option<String> {
     let now = instructions / 1000;
     let percent = 100.0 * (now as f64 / before as f64 - 1.0);
     let direction = if percent > 0.0 { "more" } else { "fewer" };
-    (percent.abs() > THRESHOLD_PERCENT).then(|| {
+    (percent.abs() > CHANGE_THRESHOLD_PERCENT).then(|| {
         let percent = percent.abs();
         format!(
             "{name}: {percent:.1}% {direction} instructions ({now} thousand, was {before} thousand)"

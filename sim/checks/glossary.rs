@@ -5,7 +5,7 @@
 //! the metrics that runs produce.
 
 /// The name and description of every metric.
-pub(crate) const METRICS: &[(&str, &str)] = &[
+pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = &[
     ("elections", "Terms in which some node became a candidate. A pre-vote does not start a term."),
     ("reelections", "Elections after the first leader was elected, regardless of cause or winner."),
     (

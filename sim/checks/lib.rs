@@ -50,19 +50,19 @@ use seed::registry::CheckDefinition;
 
 /// Returns every check of the enabled features, in alphabetical order except that `group_settles`
 /// precedes `grid_*`.
-pub fn words() -> Vec<CheckDefinition> {
+pub fn definitions() -> Vec<CheckDefinition> {
     let subjects = [
-        generic::client::words(),
-        generic::resources::words(),
-        programs::words(),
+        generic::client::definitions(),
+        generic::resources::definitions(),
+        programs::definitions(),
         #[cfg(feature = "raft")]
-        raft::words(),
+        raft::definitions(),
         #[cfg(feature = "store")]
-        store::words(),
+        store::definitions(),
         #[cfg(feature = "broker")]
-        broker::words(),
+        broker::definitions(),
         #[cfg(feature = "grid")]
-        grid::words(),
+        grid::definitions(),
     ];
     let mut checks: Vec<CheckDefinition> = subjects.into_iter().flatten().collect();
     // The order is visible in output, so this exception is kept for compatibility.
@@ -72,18 +72,22 @@ pub fn words() -> Vec<CheckDefinition> {
 
 /// Returns the name and description of every metric, including those of disabled features.
 pub fn measures() -> Vec<(&'static str, &'static str)> {
-    glossary::METRICS.to_vec()
+    glossary::METRIC_DESCRIPTIONS.to_vec()
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::definitions as words;
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use seed::registry::Property;
+    use seed::registry::PropertyKind;
 
     #[test]
     fn every_check_has_a_unique_name_and_a_description() {
-        let checks = super::words();
+        let checks = super::definitions();
         let names: BTreeSet<&str> = checks.iter().map(|w| w.word).collect();
         assert_eq!(names.len(), checks.len());
         for word in checks {
@@ -96,7 +100,7 @@ mod tests {
                 word.word
             );
             assert!(
-                works_without_argument || word.claim != Property::Measures,
+                works_without_argument || word.claim != PropertyKind::Measures,
                 "{}: a group of metrics cannot require an argument",
                 word.word
             );

@@ -21,16 +21,16 @@ macro_rules! hears {
     };
 }
 
-/// Declares the checks of a directory and defines its `words()`. Each check is a module with a constant
-/// `WORD`, and is named after that module.
+/// Declares the checks of a directory and defines its `definitions()`. Each check is a module with a constant
+/// `DEFINITION`, and is named after that module.
 ///
 /// The macro imitates `cfg_if!` because that is the only macro in which `cargo fmt` looks for modules.
 macro_rules! cfg_if {
     (if #[cfg(all())] { $(mod $word:ident;)* }) => {
         $(mod $word;)*
 
-        pub(crate) fn words() -> Vec<seed::registry::CheckDefinition> {
-            vec![$(seed::registry::CheckDefinition { word: stringify!($word), ..$word::WORD }),*]
+        pub(crate) fn definitions() -> Vec<seed::registry::CheckDefinition> {
+            vec![$(seed::registry::CheckDefinition { word: stringify!($word), ..$word::DEFINITION }),*]
         }
     };
 }

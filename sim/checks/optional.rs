@@ -5,32 +5,32 @@
 #[cfg(feature = "broker")]
 pub(crate) mod producer {
     pub(crate) use broker::event::ProducerEvent;
-    use seed::check::Fact;
+    use seed::check::ObservedEvent;
 
     /// The number of records that the event adds to the queue.
-    pub(crate) fn submitted(fact: &Fact<'_>) -> Option<u64> {
+    pub(crate) fn submitted_record_count(fact: &ObservedEvent<'_>) -> Option<u64> {
         let ProducerEvent::Submitted { count } = fact.get()? else { return None };
         Some(*count)
     }
 
     /// The number of records that the event drops from the queue unsent.
-    pub(crate) fn omitted(fact: &Fact<'_>) -> Option<u64> {
-        let ProducerEvent::Omitted { count } = fact.get()? else { return None };
+    pub(crate) fn dropped_record_count(fact: &ObservedEvent<'_>) -> Option<u64> {
+        let ProducerEvent::DroppedByShrinking { count } = fact.get()? else { return None };
         Some(*count)
     }
 }
 
 #[cfg(not(feature = "broker"))]
 pub(crate) mod producer {
-    use seed::check::Fact;
+    use seed::check::ObservedEvent;
 
     pub(crate) enum ProducerEvent {}
 
-    pub(crate) fn submitted(_: &Fact<'_>) -> Option<u64> {
+    pub(crate) fn submitted_record_count(_: &ObservedEvent<'_>) -> Option<u64> {
         None
     }
 
-    pub(crate) fn omitted(_: &Fact<'_>) -> Option<u64> {
+    pub(crate) fn dropped_record_count(_: &ObservedEvent<'_>) -> Option<u64> {
         None
     }
 }
@@ -39,11 +39,11 @@ pub(crate) mod producer {
 #[cfg(feature = "grid")]
 pub(crate) mod partition_lease {
     pub(crate) use grid::event::GridEvent;
-    use seed::check::Fact;
+    use seed::check::ObservedEvent;
 
     /// The partition, fencing token and expiry (on the host's monotonic clock) of the lease that
     /// the event reports.
-    pub(crate) fn held(fact: &Fact<'_>) -> Option<(u32, u64, u64)> {
+    pub(crate) fn reported_lease(fact: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
         let GridEvent::LeaseHeld { partition, token, until_ns } = fact.get()? else { return None };
         Some((*partition, *token, *until_ns))
     }
@@ -51,11 +51,11 @@ pub(crate) mod partition_lease {
 
 #[cfg(all(feature = "raft", not(feature = "grid")))]
 pub(crate) mod partition_lease {
-    use seed::check::Fact;
+    use seed::check::ObservedEvent;
 
     pub(crate) enum GridEvent {}
 
-    pub(crate) fn held(_: &Fact<'_>) -> Option<(u32, u64, u64)> {
+    pub(crate) fn reported_lease(_: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
         None
     }
 }

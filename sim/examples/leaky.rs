@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::{DigestWriter, Event, Host, Members, Plant};
+use host::{DigestWriter, Event, Host, InjectedBug, Members};
 use kernel::registry::{NoParams, Registry, node, workload};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-const PLANTS: &[(&str, &str)] = &[
+const INJECTED_BUGS: &[(&str, &str)] = &[
     ("leak_hashmap", "the node uses the first key of a HashMap"),
     ("leak_address", "the node uses a heap address"),
     ("leak_static", "the node uses a static counter that outlives the run"),
@@ -24,9 +24,9 @@ const PLANTS: &[(&str, &str)] = &[
 
 /// The event that reports the value that the node chose.
 #[derive(Debug)]
-struct Decided(u64);
+struct DecidedEvent(u64);
 
-impl Event for Decided {
+impl Event for DecidedEvent {
     fn source(&self) -> &'static str {
         "leaky"
     }
@@ -41,27 +41,27 @@ impl Event for Decided {
     }
 }
 
-async fn decide(host: &Host) -> u64 {
-    static COUNTER: AtomicU64 = AtomicU64::new(0);
-    if host.planted(Plant("leak_hashmap")) {
+async fn choose_leaky_value(host: &Host) -> u64 {
+    static LEAKED_COUNTER: AtomicU64 = AtomicU64::new(0);
+    if host.is_bug_enabled(InjectedBug("leak_hashmap")) {
         let map: HashMap<u64, ()> = (0..16).map(|k| (k, ())).collect();
         return map.keys().next().copied().unwrap_or(0);
     }
-    if host.planted(Plant("leak_address")) {
+    if host.is_bug_enabled(InjectedBug("leak_address")) {
         let boxed = Box::new([0u8; 4096]);
         return std::ptr::from_ref(&*boxed) as u64 >> 12;
     }
-    if host.planted(Plant("leak_static")) {
-        return COUNTER.fetch_add(1, Ordering::Relaxed);
+    if host.is_bug_enabled(InjectedBug("leak_static")) {
+        return LEAKED_COUNTER.fetch_add(1, Ordering::Relaxed);
     }
     0
 }
 
-async fn run(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
+async fn run_node(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
     for _ in 0..200 {
         host.clock().sleep(Duration::from_millis(5)).await;
-        let decided = decide(&host).await;
-        host.emit(Decided(decided));
+        let decided = choose_leaky_value(&host).await;
+        host.emit(DecidedEvent(decided));
     }
     host.stopping().await;
     Ok(())
@@ -74,17 +74,17 @@ impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
         1
     }
-    fn start(&self) -> Arc<dyn Load> {
+    fn start(&self) -> Arc<dyn WorkloadRun> {
         Arc::new(IdleWorkload)
     }
 }
 
-impl Load for IdleWorkload {
+impl WorkloadRun for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.host.clock().sleep(Duration::from_secs(1)).await;
-            client.invoked(0, "wait", "-", 0);
-            client.returned(0, kernel::event::OpEnd::Ok, 1, 0);
+            client.record_invocation(0, "wait", "-", 0);
+            client.record_return(0, kernel::event::OpOutcome::Ok, 1, 0);
         })
     }
     fn read_back(self: Arc<Self>, _: Client) -> ClientFuture {
@@ -97,10 +97,10 @@ fn main() {
         nodes: vec![node(
             "leaky",
             "Emits a value every 5 ms.",
-            PLANTS,
+            INJECTED_BUGS,
             &[&["decided"]],
             |_| Ok(()),
-            run,
+            run_node,
         )],
         workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| {
             Ok(IdleWorkload)

@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::{DigestWriter, Event, Host, Members, Plant};
+use host::{DigestWriter, Event, Host, InjectedBug, Members};
 use kernel::registry::{NoParams, Registry, node, workload};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-const PLANTS: &[(&str, &str)] = &[
+const INJECTED_BUGS: &[(&str, &str)] = &[
     ("aborts", "aborts the process"),
     ("aborts_once", "creates the file $MORTAL_MARK and aborts the process, unless the file exists"),
     ("overflows_stack", "recurses until the stack overflows"),
@@ -30,9 +30,9 @@ const PLANTS: &[(&str, &str)] = &[
 
 /// The event that carries the result of `trigger_bug`, or 0.
 #[derive(Debug)]
-struct BugOutput(u64);
+struct BugResultEvent(u64);
 
-impl Event for BugOutput {
+impl Event for BugResultEvent {
     fn source(&self) -> &'static str {
         "mortal"
     }
@@ -56,8 +56,8 @@ fn overflow_stack(n: u64) -> u64 {
 /// Triggers the injected bug that is enabled. If the process survives, returns the value for the
 /// node to emit.
 fn trigger_bug(host: &Host) -> u64 {
-    static COUNT: AtomicU64 = AtomicU64::new(0);
-    let planted = |word| host.planted(Plant(word));
+    static LEAKED_COUNTER: AtomicU64 = AtomicU64::new(0);
+    let planted = |word| host.is_bug_enabled(InjectedBug(word));
     if planted("aborts") {
         std::process::abort();
     }
@@ -89,14 +89,18 @@ fn trigger_bug(host: &Host) -> u64 {
     }
     // Include the pid, because two processes may reach the same count.
     let process = u64::from(std::process::id()) << 32;
-    if planted("counts") { process | (COUNT.fetch_add(1, Ordering::Relaxed) + 1) } else { 0 }
+    if planted("counts") {
+        process | (LEAKED_COUNTER.fetch_add(1, Ordering::Relaxed) + 1)
+    } else {
+        0
+    }
 }
 
-async fn run(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
+async fn run_node(host: Host, _: NoParams, _: Members) -> std::io::Result<()> {
     host.clock().sleep(Duration::from_millis(500)).await;
     let affected = host.rng("fate", 0).below(12) == 0;
     let output = if affected { trigger_bug(&host) } else { 0 };
-    host.emit(BugOutput(output));
+    host.emit(BugResultEvent(output));
     host.stopping().await;
     Ok(())
 }
@@ -108,17 +112,17 @@ impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
         1
     }
-    fn start(&self) -> Arc<dyn Load> {
+    fn start(&self) -> Arc<dyn WorkloadRun> {
         Arc::new(IdleWorkload)
     }
 }
 
-impl Load for IdleWorkload {
+impl WorkloadRun for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.host.clock().sleep(Duration::from_secs(1)).await;
-            client.invoked(0, "wait", "-", 0);
-            client.returned(0, kernel::event::OpEnd::Ok, 1, 0);
+            client.record_invocation(0, "wait", "-", 0);
+            client.record_return(0, kernel::event::OpOutcome::Ok, 1, 0);
         })
     }
     fn read_back(self: Arc<Self>, _: Client) -> ClientFuture {
@@ -128,7 +132,14 @@ impl Load for IdleWorkload {
 
 fn main() {
     let registry = Registry {
-        nodes: vec![node("mortal", "Emits one event.", PLANTS, &[&["seen"]], |_| Ok(()), run)],
+        nodes: vec![node(
+            "mortal",
+            "Emits one event.",
+            INJECTED_BUGS,
+            &[&["seen"]],
+            |_| Ok(()),
+            run_node,
+        )],
         workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| {
             Ok(IdleWorkload)
         })],

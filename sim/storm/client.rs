@@ -4,11 +4,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::HOSTS;
+use crate::HOSTS_ENV_VAR;
 
 const PHASE_ENV_VAR: &str = "WAVETANK_PHASE";
-const RUN_ENV_VAR: &str = "WAVETANK_RUN";
-const NUMBER_ENV_VAR: &str = "WAVETANK_CLIENT";
+const RUN_NUMBER_ENV_VAR: &str = "WAVETANK_RUN";
+const CLIENT_NUMBER_ENV_VAR: &str = "WAVETANK_CLIENT";
 
 /// The context of a test client, which runs on its own simulated host.
 #[derive(Clone, Debug)]
@@ -28,10 +28,10 @@ impl Client {
     pub(crate) fn from_env() -> Client {
         let var = |name: &str| std::env::var(name).unwrap_or_default();
         Client {
-            number: var(NUMBER_ENV_VAR).parse().unwrap_or(0),
-            hosts: var(HOSTS).split(',').map(str::to_string).collect(),
+            number: var(CLIENT_NUMBER_ENV_VAR).parse().unwrap_or(0),
+            hosts: var(HOSTS_ENV_VAR).split(',').map(str::to_string).collect(),
             after: var(PHASE_ENV_VAR) == "after",
-            run: var(RUN_ENV_VAR).parse().unwrap_or(0),
+            run: var(RUN_NUMBER_ENV_VAR).parse().unwrap_or(0),
         }
     }
 
@@ -42,30 +42,38 @@ impl Client {
 
     /// Records the start of a write. Call it before sending the request.
     pub fn invoke_write(&self, key: &str, value: &str) -> Operation {
-        Operation::invoke("write", key, json(value))
+        Operation::invoke("write", key, json_string(value))
     }
 
     /// Records the start of a read. Complete it with [`Operation::found`].
     pub fn invoke_read(&self, key: &str) -> Operation {
-        Operation::invoke("read", key, nullable(None))
+        Operation::invoke("read", key, json_string_or_null(None))
     }
 
     /// Records the start of a compare-and-set. If it does not swap, complete it with
     /// [`Operation::fail`].
     pub fn invoke_cas(&self, key: &str, expected: Option<&str>, new: &str) -> Operation {
-        Operation::invoke("cas", key, format!("[{}, {}]", nullable(expected), json(new)))
+        Operation::invoke(
+            "cas",
+            key,
+            format!("[{}, {}]", json_string_or_null(expected), json_string(new)),
+        )
     }
 
     /// Records a write after the service has acknowledged it. Prefer [`Client::invoke_write`],
     /// which gives the checks more information.
     pub fn wrote(&self, key: &str, value: &str) {
-        println!("{{\"f\": \"write\", \"key\": {}, \"in\": {}}}", json(key), json(value));
+        println!(
+            "{{\"f\": \"write\", \"key\": {}, \"in\": {}}}",
+            json_string(key),
+            json_string(value)
+        );
     }
 
     /// Records a read after the service has responded. `value` is `None` if the key is missing.
     pub fn read(&self, key: &str, value: Option<&str>) {
-        let value = nullable(value);
-        println!("{{\"f\": \"read\", \"key\": {}, \"out\": {value}}}", json(key));
+        let value = json_string_or_null(value);
+        println!("{{\"f\": \"read\", \"key\": {}, \"out\": {value}}}", json_string(key));
     }
 }
 
@@ -75,19 +83,20 @@ impl Client {
 #[must_use = "an operation that is dropped has an unknown outcome"]
 pub struct Operation {
     /// The JSON fields that the invocation and completion lines share.
-    fields: String,
-    value: String,
+    shared_json_fields: String,
+    value_json: String,
     outcome: &'static str,
 }
 
 impl Operation {
-    fn invoke(f: &str, key: &str, value: String) -> Operation {
+    fn invoke(f: &str, key: &str, value_json: String) -> Operation {
         // Each operation gets its own Jepsen process id, so any number of them may be in progress.
-        static PROCESSES: AtomicU64 = AtomicU64::new(0);
-        let process = PROCESSES.fetch_add(1, Ordering::Relaxed);
-        let fields = format!("\"process\": {process}, \"f\": \"{f}\", \"key\": {}", json(key));
-        let operation = Operation { fields, value, outcome: "info" };
-        operation.print("invoke");
+        static NEXT_PROCESS_ID: AtomicU64 = AtomicU64::new(0);
+        let process = NEXT_PROCESS_ID.fetch_add(1, Ordering::Relaxed);
+        let shared_json_fields =
+            format!("\"process\": {process}, \"f\": \"{f}\", \"key\": {}", json_string(key));
+        let operation = Operation { shared_json_fields, value_json, outcome: "info" };
+        operation.print_event("invoke");
         operation
     }
 
@@ -98,7 +107,7 @@ impl Operation {
 
     /// Records the value that the read returned, or `None` if the key is missing.
     pub fn found(mut self, value: Option<&str>) {
-        self.value = nullable(value);
+        self.value_json = json_string_or_null(value);
         self.ok();
     }
 
@@ -107,23 +116,26 @@ impl Operation {
         self.outcome = "fail";
     }
 
-    fn print(&self, kind: &str) {
-        println!("{{\"type\": \"{kind}\", {}, \"value\": {}}}", self.fields, self.value);
+    fn print_event(&self, kind: &str) {
+        println!(
+            "{{\"type\": \"{kind}\", {}, \"value\": {}}}",
+            self.shared_json_fields, self.value_json
+        );
     }
 }
 
 impl Drop for Operation {
     fn drop(&mut self) {
-        self.print(self.outcome);
+        self.print_event(self.outcome);
     }
 }
 
-fn nullable(value: Option<&str>) -> String {
-    value.map_or("null".to_string(), json)
+fn json_string_or_null(value: Option<&str>) -> String {
+    value.map_or("null".to_string(), json_string)
 }
 
 /// Encodes `text` as a JSON string literal.
-fn json(text: &str) -> String {
+fn json_string(text: &str) -> String {
     let escaped = text.chars().map(|c| match c {
         '"' | '\\' => format!("\\{c}"),
         c if c.is_control() => format!("\\u{:04x}", u32::from(c)),

@@ -7,59 +7,59 @@ use serde_json::Value;
 
 use crate::{program, seeds};
 
-fn first_json(line: &str) -> Value {
-    program::json(line).into_iter().next().expect("the command prints a JSON object")
+fn run_first_json(line: &str) -> Value {
+    program::run_json(line).into_iter().next().expect("the command prints a JSON object")
 }
 
 /// Runs a command that is expected to be rejected. Returns its exit code and stderr.
-fn run_rejected(line: &str) -> (Option<i32>, String) {
+fn run_expecting_rejection(line: &str) -> (Option<i32>, String) {
     let arguments: Vec<&str> = line.split_whitespace().collect();
-    let output = program::wavetank(&arguments);
+    let output = program::run_wavetank(&arguments);
     (output.status.code(), String::from_utf8_lossy(&output.stderr).to_string())
 }
 
 #[test]
 fn branch_matches_its_seed_until_the_branch_point() {
-    let diff = first_json("diff swarm@3 swarm@3 --branch 2.5s:1");
+    let diff = run_first_json("diff swarm@3 swarm@3 --branch 2.5s:1");
     assert_eq!(diff["same"], false);
     for side in diff["first"].as_array().expect("an array with one event per run") {
         assert!(side["at_ns"].as_u64().expect("a time") >= 2_500_000_000, "{side}");
     }
-    let other = first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:2");
+    let other = run_first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:2");
     assert_eq!(other["same"], false, "different branches should be different runs");
-    let again = first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:1");
+    let again = run_first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:1");
     assert_eq!(again["same"], true, "a branch is reproducible");
 }
 
 #[test]
 fn branch_saved_as_a_plan_replays() {
-    let dir = program::scratch("branches_plan");
+    let dir = program::scratch_dir("branches_plan");
     let plan = dir.join("plan.toml");
     let line = format!("run swarm --seed 3 --branch 2.5s:1 --keep-plan {}", plan.display());
-    let first = first_json(&line);
+    let first = run_first_json(&line);
     let line = format!("run swarm --plan {}", plan.display());
-    assert_eq!(first["digest"], first_json(&line)["digest"]);
+    assert_eq!(first["digest"], run_first_json(&line)["digest"]);
 }
 
 #[test]
 fn diff_accepts_a_trace_file_instead_of_a_run() {
-    let dir = program::scratch("branches_trace");
+    let dir = program::scratch_dir("branches_trace");
     let file = dir.join("trace.jsonl");
-    first_json(&format!("run leader_crash --seed 4 --keep-trace {}", file.display()));
+    run_first_json(&format!("run leader_crash --seed 4 --keep-trace {}", file.display()));
     let line = format!("diff {} leader_crash@4", file.display());
-    assert_eq!(first_json(&line)["same"], true);
-    let diff = first_json(&format!("{line} --set cluster.config.heartbeat=20ms"));
+    assert_eq!(run_first_json(&line)["same"], true);
+    let diff = run_first_json(&format!("{line} --set cluster.config.heartbeat=20ms"));
     assert_eq!(diff["same"], false);
     assert!(!diff["hosts"].as_array().expect("a list").is_empty());
     std::fs::write(&file, "{}\n").expect("the trace file is writable");
-    let (code, err) = run_rejected(&line);
+    let (code, err) = run_expecting_rejection(&line);
     assert_eq!(code, Some(65), "{err}");
     assert!(err.contains("trace.jsonl:1"), "{err}");
 }
 
 #[test]
 fn state_reports_hosts_without_changing_the_run() {
-    let state = first_json("state leader_crash --seed 4 --at 1.5s --host n1");
+    let state = run_first_json("state leader_crash --seed 4 --at 1.5s --host n1");
     let hosts = state["hosts"].as_array().expect("a list");
     assert_eq!((hosts.len(), hosts[0]["host"].as_str()), (1, Some("n1")));
     let files = hosts[0]["files"].as_array().expect("a list");
@@ -72,19 +72,19 @@ fn state_reports_hosts_without_changing_the_run() {
     assert!(tasks.iter().any(|t| t["waits_for"] == "an incoming connection"), "{tasks:?}");
     // `--at` accepts seconds as the timeline prints them, and `end` for the last instant.
     let us = |ns: &Value| ns.as_u64().expect("a time") / 1_000;
-    assert_eq!(us(&first_json("state leader_crash --seed 4 --at 1.967")["at_ns"]), 1_967_000);
-    let run = program::run("leader_crash --seed 4");
-    let end = first_json("state leader_crash --seed 4 --at end");
+    assert_eq!(us(&run_first_json("state leader_crash --seed 4 --at 1.967")["at_ns"]), 1_967_000);
+    let run = program::run_scenario("leader_crash --seed 4");
+    let end = run_first_json("state leader_crash --seed 4 --at end");
     assert_eq!(us(&end["at_ns"]), us(&run["virtual_ns"]));
-    let (code, err) = run_rejected("state leader_crash --seed 4 --at 1h");
+    let (code, err) = run_expecting_rejection("state leader_crash --seed 4 --at 1h");
     assert!(code == Some(64) && err.contains("before the time given with --at"), "{code:?} {err}");
-    let (code, err) = run_rejected("state leader_crash --seed 4 --at 1s --host n9");
+    let (code, err) = run_expecting_rejection("state leader_crash --seed 4 --at 1s --host n9");
     assert!(code == Some(64) && err.contains("n9"), "{code:?} {err}");
 }
 
 /// Returns whether `cause` finds that the failure went from unlikely to certain at a power loss.
 fn is_caused_by_power_loss(failing: &str) -> bool {
-    let cause = first_json(&format!("cause {failing} --branches 12"));
+    let cause = run_first_json(&format!("cause {failing} --branches 12"));
     assert_eq!(cause["check"], "one_vote_per_term");
     let interval =
         cause["knee"].as_array().expect("the interval in which the failure becomes certain");
@@ -93,9 +93,9 @@ fn is_caused_by_power_loss(failing: &str) -> bool {
     let failure_rate = |r: &Value| r["share"].as_f64().expect("a failure rate");
     let first = failure_rate(&branch_points[0]);
     let last = failure_rate(branch_points.last().expect("at least one branch point"));
-    let dir = program::scratch("branches_cause");
+    let dir = program::scratch_dir("branches_cause");
     let plan = dir.join("plan.toml");
-    first_json(&format!("run {failing} --keep-plan {}", plan.display()));
+    run_first_json(&format!("run {failing} --keep-plan {}", plan.display()));
     let plan_text = std::fs::read_to_string(&plan).expect("a plan");
     let mut faults_in_interval = Vec::new();
     let mut kind = String::new();
@@ -120,15 +120,16 @@ fn is_caused_by_power_loss(failing: &str) -> bool {
 #[test]
 fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
     let line = |seed| format!("swarm --seed {seed} --plant vote_before_fsync");
-    let fails =
-        |seed: &u64| program::run(&line(*seed))["violations"][0]["check"] == "one_vote_per_term";
+    let fails = |seed: &u64| {
+        program::run_scenario(&line(*seed))["violations"][0]["check"] == "one_vote_per_term"
+    };
     // In some failing seeds a later fault decides whether the host votes again, but not in five
     // consecutive ones.
     let failing = (0..5000).filter(fails).take(5);
-    seeds::find("decided_by_power_loss", failing, |seed| {
+    seeds::seed_with_property("decided_by_power_loss", failing, |seed| {
         fails(&seed) && is_caused_by_power_loss(&line(seed))
     });
-    let (code, err) = run_rejected("cause leader_crash --seed 4");
+    let (code, err) = run_expecting_rejection("cause leader_crash --seed 4");
     assert!(code == Some(64) && err.contains("`cause` needs a failing seed"), "{code:?} {err}");
 }
 
@@ -136,9 +137,10 @@ fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
 /// check.
 #[test]
 fn cause_explains_the_unexpected_violation() {
-    let dir = program::scratch("branches_expected");
+    let dir = program::scratch_dir("branches_expected");
     let file = dir.join("expected.toml");
-    let text = std::fs::read_to_string(program::root().join("sim/tests/drifting_leader.toml"));
+    let text =
+        std::fs::read_to_string(program::project_root().join("sim/tests/drifting_leader.toml"));
     let mut text = text.expect("a scenario");
     let shows_table = "[shows]\nsymptoms = [\"violates(fsync_before_ack)\"]\n\n[measure]";
     for (from, to) in [
@@ -151,7 +153,8 @@ fn cause_explains_the_unexpected_violation() {
     }
     std::fs::write(&file, text).expect("the scenario file is writable");
     let args = format!("{} --plant ack_before_fsync", file.display());
-    let seeds = program::json(&format!("sweep {args} --seeds 0..20 --out {}/out", dir.display()));
+    let seeds =
+        program::run_json(&format!("sweep {args} --seeds 0..20 --out {}/out", dir.display()));
     let checks = |seed: &Value| -> Vec<String> {
         let all = seed["violations"].as_array().into_iter().flatten();
         all.filter_map(|v| v["check"].as_str()).map(str::to_string).collect()
@@ -162,14 +165,14 @@ fn cause_explains_the_unexpected_violation() {
         seeds.iter().find(both).expect("a seed that fails both the expected check and another one");
     let line = format!("cause {args} --seed {} --branches 2 --rungs 2 --rounds 1", seed["seed"]);
     let other = checks(seed).into_iter().find(|check| *check != expected);
-    assert_eq!(first_json(&line)["check"].as_str(), other.as_deref(), "{seed}");
+    assert_eq!(run_first_json(&line)["check"].as_str(), other.as_deref(), "{seed}");
 }
 
 #[test]
 fn sweep_branches_from_seeds_that_reach_a_rare_state() {
-    let dir = program::scratch("branches_at");
+    let dir = program::scratch_dir("branches_at");
     let line = "sweep swarm --seeds 0..12 --branch-at snapshot_installed --branches 3";
-    let seeds = program::json(&format!("{line} --out {}", dir.display()));
+    let seeds = program::run_json(&format!("{line} --out {}", dir.display()));
     let (summary, seeds) = seeds.split_last().expect("a summary");
     let reached = seeds.iter().filter(|o| {
         let sometimes_checks = o["sometimes"].as_array().expect("a list");
@@ -205,19 +208,20 @@ fn sweep_branches_from_seeds_that_reach_a_rare_state() {
         let args = format!("swarm --seed {} --branch {}", line["seed"], {
             branches[1]["branch"].as_str().expect("text")
         });
-        assert_eq!(program::run(&args)["digest"], branches[1]["digest"], "{args}");
+        assert_eq!(program::run_scenario(&args)["digest"], branches[1]["digest"], "{args}");
     }
     // Shards of a branching sweep merge like any other shards.
     let shards = [1, 2].map(|n| {
-        let out = program::scratch(&format!("branches_shard{n}")).display().to_string();
-        program::json(&format!("{line} --shard {n}/2 --out {out}"));
+        let out = program::scratch_dir(&format!("branches_shard{n}")).display().to_string();
+        program::run_json(&format!("{line} --shard {n}/2 --out {out}"));
         out
     });
-    let merged = program::scratch("branches_merged");
+    let merged = program::scratch_dir("branches_merged");
     let merge = format!("merge {} --out {}", shards.join(" "), merged.display());
-    let merge_output = program::json(&merge);
+    let merge_output = program::run_json(&merge);
     let lines = merge_output.split_last().expect("a summary").1;
     assert_eq!(lines, seeds, "the merged shards should equal the full sweep");
-    let (code, err) = run_rejected("sweep swarm --seeds 0..1 --branch-at snapshot_instaled");
+    let (code, err) =
+        run_expecting_rejection("sweep swarm --seeds 0..1 --branch-at snapshot_instaled");
     assert!(code == Some(64) && err.contains("`snapshot_installed`?"), "{code:?} {err}");
 }

@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use kernel::draw::Draws;
+use kernel::draw::RandomStreams;
 use kernel::library::{Library, LoadError};
 use kernel::plan::Plan;
 use kernel::registry::{Registry, node};
@@ -19,9 +19,9 @@ use kernel::run::leak;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use crate::program::{command, golden, root, scratch};
+use crate::program::{assert_golden, project_root, scratch_dir, wavetank_command};
 
-const VALID: &str = r#"title = "Sound"
+const VALID_SCENARIO: &str = r#"title = "Sound"
 profile = "ssd_lan"
 duration = "2s"
 settle = "5s"
@@ -57,94 +57,144 @@ symptoms = ["elections >= 1"]
 
 /// An edit that makes the valid scenario invalid, and the location and phrases that the error must
 /// contain.
-struct Case {
+struct InvalidEdit {
     name: &'static str,
-    old: &'static str,
-    new: &'static str,
-    location: &'static str,
-    phrases: &'static [&'static str],
+    old_text: &'static str,
+    new_text: &'static str,
+    error_location: &'static str,
+    error_phrases: &'static [&'static str],
 }
 
-const fn case(
+const fn invalid_edit(
     name: &'static str,
-    (old, new): (&'static str, &'static str),
-    location: &'static str,
-    phrases: &'static [&'static str],
-) -> Case {
-    Case { name, old, new, location, phrases }
+    (old_text, new_text): (&'static str, &'static str),
+    error_location: &'static str,
+    error_phrases: &'static [&'static str],
+) -> InvalidEdit {
+    InvalidEdit { name, old_text, new_text, error_location, error_phrases }
 }
 
-const CASES: &[Case] = &[
-    case("unknown_key", ("heartbeat =", "hartbeat ="), "11:12", &["hartbeat", "`heartbeat`"]),
-    case("unknown_section", ("[shows]", "[show]"), "32:12", &["show.symptoms"]),
-    case("bare_duration", ("\"50ms\"", "50"), "11:13", &["heartbeat", "\"50ms\"", "0ns to 1h"]),
-    case(
+const INVALID_EDITS: &[InvalidEdit] = &[
+    invalid_edit(
+        "unknown_key",
+        ("heartbeat =", "hartbeat ="),
+        "11:12",
+        &["hartbeat", "`heartbeat`"],
+    ),
+    invalid_edit("unknown_section", ("[shows]", "[show]"), "32:12", &["show.symptoms"]),
+    invalid_edit(
+        "bare_duration",
+        ("\"50ms\"", "50"),
+        "11:13",
+        &["heartbeat", "\"50ms\"", "0ns to 1h"],
+    ),
+    invalid_edit(
         "beyond_128_bits",
         ("\"2s\"", "\"34028236692093846346337460743176821145.9s\""),
         "3:12",
         &["duration", "too large, too precise or not a valid number"],
     ),
-    case("wrong_unit", ("\"50ms\"", "\"50MB\""), "11:13", &["heartbeat", "`MB`", "ns us ms s"]),
-    case("wrong_type", ("\"50ms\"", "[\"50ms\"]"), "11:13", &["heartbeat", "not a list"]),
-    case("date", ("\"50ms\"", "2026-01-01"), "11:13", &["heartbeat", "datetime is not supported"]),
-    case("negative", ("\"2s\"", "\"-2s\""), "3:12", &["duration", "1ms to 24h"]),
-    case("no_duration", ("\"2s\"", "\"0s\""), "3:12", &["duration", "1ms to 24h"]),
-    case("nan", ("\"2s\"", "nan"), "3:12", &["duration", "1ms to 24h"]),
-    case("endless", ("\"2s\"", "\"99999999999999999999d\""), "3:12", &["duration"]),
-    case("no_such_node", ("\"store\"", "\"stoer\""), "7:8", &["cluster.node", "`store`"]),
-    case("no_such_workload", ("kv_write", "kv_wirte"), "15:8", &["workload.0.kind", "`kv_write`"]),
-    case("no_such_fault", ("\"crash\"", "\"crahs\""), "21:8", &["fault.0.kind", "`crash`"]),
-    case(
+    invalid_edit(
+        "wrong_unit",
+        ("\"50ms\"", "\"50MB\""),
+        "11:13",
+        &["heartbeat", "`MB`", "ns us ms s"],
+    ),
+    invalid_edit("wrong_type", ("\"50ms\"", "[\"50ms\"]"), "11:13", &["heartbeat", "not a list"]),
+    invalid_edit(
+        "date",
+        ("\"50ms\"", "2026-01-01"),
+        "11:13",
+        &["heartbeat", "datetime is not supported"],
+    ),
+    invalid_edit("negative", ("\"2s\"", "\"-2s\""), "3:12", &["duration", "1ms to 24h"]),
+    invalid_edit("no_duration", ("\"2s\"", "\"0s\""), "3:12", &["duration", "1ms to 24h"]),
+    invalid_edit("nan", ("\"2s\"", "nan"), "3:12", &["duration", "1ms to 24h"]),
+    invalid_edit("endless", ("\"2s\"", "\"99999999999999999999d\""), "3:12", &["duration"]),
+    invalid_edit("no_such_node", ("\"store\"", "\"stoer\""), "7:8", &["cluster.node", "`store`"]),
+    invalid_edit(
+        "no_such_workload",
+        ("kv_write", "kv_wirte"),
+        "15:8",
+        &["workload.0.kind", "`kv_write`"],
+    ),
+    invalid_edit("no_such_fault", ("\"crash\"", "\"crahs\""), "21:8", &["fault.0.kind", "`crash`"]),
+    invalid_edit(
         "part_of_a_fault",
         ("\"crash\"", "\"partition\""),
         "21:8",
         &["unknown fault `partition`; did you mean `network_partition`?"],
     ),
-    case(
+    invalid_edit(
         "part_of_faults",
         ("\"crash\"", "\"disk\""),
         "21:8",
         &["; possible matches: disk_fail_slow, "],
     ),
-    case("no_such_check", ("election_safety", "election_saftey"), "28:10", &["`election_safety`"]),
-    case("no_such_profile", ("ssd_lan", "ssd_lna"), "2:11", &["profile", "`ssd_lan`"]),
-    case("profile_is_a_path", ("ssd_lan", "./ssd_lan"), "2:11", &["profile", "`ssd_lan`"]),
-    case("five_billion_hosts", ("hosts = 3", "hosts = 5000000000"), "8:9", &["1 to 64"]),
-    case("no_host", ("hosts = 3", "hosts = 0"), "8:9", &["cluster.hosts", "1 to 64"]),
-    case("half_a_host", ("hosts = 3", "hosts = 2.5"), "8:9", &["cluster.hosts", "1 to 64"]),
-    case("too_likely", ("\"50%\"", "1.5"), "25:10", &["fault.0.chance", "0% to 100%"]),
-    case("nan_chance", ("\"50%\"", "nan"), "25:10", &["fault.0.chance", "25%"]),
-    case("backwards", ("150ms..300ms", "300ms..150ms"), "12:20", &["\"150ms..300ms\""]),
-    case("no_such_host", ("\"leader\"", "\"n4\""), "22:6", &["fault.0.on", "n1 to n3"]),
-    case(
+    invalid_edit(
+        "no_such_check",
+        ("election_safety", "election_saftey"),
+        "28:10",
+        &["`election_safety`"],
+    ),
+    invalid_edit("no_such_profile", ("ssd_lan", "ssd_lna"), "2:11", &["profile", "`ssd_lan`"]),
+    invalid_edit("profile_is_a_path", ("ssd_lan", "./ssd_lan"), "2:11", &["profile", "`ssd_lan`"]),
+    invalid_edit("five_billion_hosts", ("hosts = 3", "hosts = 5000000000"), "8:9", &["1 to 64"]),
+    invalid_edit("no_host", ("hosts = 3", "hosts = 0"), "8:9", &["cluster.hosts", "1 to 64"]),
+    invalid_edit("half_a_host", ("hosts = 3", "hosts = 2.5"), "8:9", &["cluster.hosts", "1 to 64"]),
+    invalid_edit("too_likely", ("\"50%\"", "1.5"), "25:10", &["fault.0.chance", "0% to 100%"]),
+    invalid_edit("nan_chance", ("\"50%\"", "nan"), "25:10", &["fault.0.chance", "25%"]),
+    invalid_edit("backwards", ("150ms..300ms", "300ms..150ms"), "12:20", &["\"150ms..300ms\""]),
+    invalid_edit("no_such_host", ("\"leader\"", "\"n4\""), "22:6", &["fault.0.on", "n1 to n3"]),
+    invalid_edit(
         "no_such_selector",
         ("\"leader\"", "\"king\""),
         "22:6",
         &["fault.0.on", "leader, follower"],
     ),
-    case(
+    invalid_edit(
         "wrong_list",
         ("leader_within(5s)", "log_matching"),
         "29:14",
         &["move it to `check.always`"],
     ),
-    case("no_argument", ("leader_within(5s)", "leader_within"), "29:14", &["leader_within"]),
-    case("much_argument", ("election_safety\"", "election_safety(3)\""), "28:10", &["no argument"]),
-    case("no_symptom", ("elections >= 1", "many elections"), "32:12", &["NAME >= VALUE"]),
-    case("symptom_of_words", ("elections >= 1", "elections >= many"), "32:12", &["`many`"]),
-    case("twice", ("hosts = 3", "hosts = 3\nhosts = 3"), "9:1", &["duplicate"]),
-    case("slow_heartbeat", ("\"50ms\"", "\"400ms\""), "10:10", &["heartbeat", "election timeout"]),
-    case("no_workload", ("[[workload]]", "[[fault]]"), "1:1", &["at least one [[workload]]"]),
-    case("syntax", ("hosts = 3", "hosts = = 3"), "8:9", &[]),
-    case("half_a_string", ("\"ssd_lan\"", "\"ssd_lan"), "2:19", &[]),
+    invalid_edit(
+        "no_argument",
+        ("leader_within(5s)", "leader_within"),
+        "29:14",
+        &["leader_within"],
+    ),
+    invalid_edit(
+        "much_argument",
+        ("election_safety\"", "election_safety(3)\""),
+        "28:10",
+        &["no argument"],
+    ),
+    invalid_edit("no_symptom", ("elections >= 1", "many elections"), "32:12", &["NAME >= VALUE"]),
+    invalid_edit("symptom_of_words", ("elections >= 1", "elections >= many"), "32:12", &["`many`"]),
+    invalid_edit("twice", ("hosts = 3", "hosts = 3\nhosts = 3"), "9:1", &["duplicate"]),
+    invalid_edit(
+        "slow_heartbeat",
+        ("\"50ms\"", "\"400ms\""),
+        "10:10",
+        &["heartbeat", "election timeout"],
+    ),
+    invalid_edit(
+        "no_workload",
+        ("[[workload]]", "[[fault]]"),
+        "1:1",
+        &["at least one [[workload]]"],
+    ),
+    invalid_edit("syntax", ("hosts = 3", "hosts = = 3"), "8:9", &[]),
+    invalid_edit("half_a_string", ("\"ssd_lan\"", "\"ssd_lan"), "2:19", &[]),
 ];
 
 /// Returns invalid files that are not edits of the valid scenario, as (name, contents, expected
 /// phrase).
 fn malformed_files() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let deep = format!("x = {}{}\n", "[".repeat(100_000), "]".repeat(100_000));
-    let tables = format!("{VALID}[{}x]\ny = 1\n", "a.".repeat(20_000));
-    let large = format!("{VALID}#{}\n", "x".repeat(1 << 20));
+    let tables = format!("{VALID_SCENARIO}[{}x]\ny = 1\n", "a.".repeat(20_000));
+    let large = format!("{VALID_SCENARIO}#{}\n", "x".repeat(1 << 20));
     vec![
         ("empty", Vec::new(), "a scenario needs `title`"),
         ("deep", deep.into_bytes(), "deep.toml:1:37: nested deeper than 32"),
@@ -173,7 +223,7 @@ impl ErrorLog {
         code: i32,
         phrases: &[&str],
     ) {
-        let output = command(dir, arguments).output().expect("the program runs");
+        let output = wavetank_command(dir, arguments).output().expect("the program runs");
         let text = String::from_utf8(output.stderr).expect("UTF-8");
         let mut add_problem =
             |problem: String| self.problems.push(format!("{name}: {problem}: {text}"));
@@ -194,28 +244,30 @@ impl ErrorLog {
 
     fn assert_golden(self, file: &str) {
         assert!(self.problems.is_empty(), "\n{}", self.problems.join("\n"));
-        golden(file, &self.text);
+        assert_golden(file, &self.text);
     }
 }
 
 #[test]
 fn errors_for_broken_files_are_golden() {
-    let dir = scratch("broken");
-    fs::write(dir.join("sound.toml"), VALID).unwrap();
-    let valid_output = command(&dir, &["show", "sound.toml"]).output().unwrap();
+    let dir = scratch_dir("broken");
+    fs::write(dir.join("sound.toml"), VALID_SCENARIO).unwrap();
+    let valid_output = wavetank_command(&dir, &["show", "sound.toml"]).output().unwrap();
     assert!(valid_output.status.success(), "{valid_output:?}");
     let mut log = ErrorLog::default();
-    for Case { name, old, new, location, phrases } in CASES {
+    for InvalidEdit { name, old_text: old, new_text, error_location: location, error_phrases } in
+        INVALID_EDITS
+    {
         let file = format!("{name}.toml");
-        assert!(VALID.contains(old), "{name}: `{old}` is not in the valid scenario");
-        fs::write(dir.join(&file), VALID.replacen(old, new, 1)).unwrap();
+        assert!(VALID_SCENARIO.contains(old), "{name}: `{old}` is not in the valid scenario");
+        fs::write(dir.join(&file), VALID_SCENARIO.replacen(old, new_text, 1)).unwrap();
         let location = format!("{file}:{location}: ");
         log.expect_error(
             &dir,
             name,
             &["run", &file],
             65,
-            &[&[location.as_str()], *phrases].concat(),
+            &[&[location.as_str()], *error_phrases].concat(),
         );
     }
     for (name, bytes, phrases) in malformed_files() {
@@ -232,7 +284,7 @@ fn errors_for_broken_files_are_golden() {
 
 #[test]
 fn errors_for_broken_plans_are_golden() {
-    let dir = scratch("broken-plans");
+    let dir = scratch_dir("broken-plans");
     let plans: [(&str, &[u8], &str); 11] = [
         (
             "scenario",
@@ -290,14 +342,14 @@ fn usage_errors_are_golden() {
     let mut log = ErrorLog::default();
     for (line, phrase) in cases {
         let arguments: Vec<&str> = line.split(' ').collect();
-        log.expect_error(root(), line, &arguments, 64, &[phrase]);
+        log.expect_error(project_root(), line, &arguments, 64, &[phrase]);
     }
     let arguments = ["run", "swarm", "--set", "heartbeat=5"];
-    log.expect_error(root(), "run swarm --set heartbeat=5", &arguments, 65, &["\"5ms\""]);
+    log.expect_error(project_root(), "run swarm --set heartbeat=5", &arguments, 65, &["\"5ms\""]);
     log.assert_golden("broken_usage.txt");
 }
 
-fn library() -> &'static (&'static Registry, Library) {
+fn registry_and_library() -> &'static (&'static Registry, Library) {
     static LIBRARY: OnceLock<(&'static Registry, Library)> = OnceLock::new();
     LIBRARY.get_or_init(|| {
         let validate = store::Config::validate;
@@ -305,23 +357,23 @@ fn library() -> &'static (&'static Registry, Library) {
             nodes: vec![node(
                 "store",
                 "As in the program.",
-                store::PLANTS,
-                store::EVENTS,
+                store::INJECTED_BUGS,
+                store::EVENT_NAMES,
                 validate,
                 store::run,
             )],
-            workloads: workloads::words(),
+            workloads: workloads::definitions(),
             faults: faults::words(),
-            checks: checks::words(),
+            checks: checks::definitions(),
             ..Registry::default()
         });
-        (registry, Library::find(registry))
+        (registry, Library::discover(registry))
     })
 }
 
 /// A small change to a file. Positions are fractions of the file's length.
 #[derive(Clone, Debug)]
-enum Mutation {
+enum FileMutation {
     Flip(Index, u8),
     Delete(Index),
     Insert(Index, &'static str),
@@ -331,7 +383,7 @@ enum Mutation {
     Truncate(Index),
 }
 
-fn mutation_strategy() -> impl Strategy<Value = Mutation> {
+fn mutation_strategy() -> impl Strategy<Value = FileMutation> {
     let at = any::<Index>;
     let piece = prop::sample::select(vec![
         "9",
@@ -358,17 +410,17 @@ fn mutation_strategy() -> impl Strategy<Value = Mutation> {
         "_",
     ]);
     prop_oneof![
-        4 => (at(), 0u8..8).prop_map(|(i, bit)| Mutation::Flip(i, bit)),
-        4 => at().prop_map(Mutation::Delete),
-        6 => (at(), piece).prop_map(|(i, piece)| Mutation::Insert(i, piece)),
-        3 => at().prop_map(Mutation::DeleteLine),
-        3 => at().prop_map(Mutation::RepeatLine),
-        3 => (at(), at()).prop_map(|(i, j)| Mutation::MoveLine(i, j)),
-        1 => at().prop_map(Mutation::Truncate),
+        4 => (at(), 0u8..8).prop_map(|(i, bit)| FileMutation::Flip(i, bit)),
+        4 => at().prop_map(FileMutation::Delete),
+        6 => (at(), piece).prop_map(|(i, piece)| FileMutation::Insert(i, piece)),
+        3 => at().prop_map(FileMutation::DeleteLine),
+        3 => at().prop_map(FileMutation::RepeatLine),
+        3 => (at(), at()).prop_map(|(i, j)| FileMutation::MoveLine(i, j)),
+        1 => at().prop_map(FileMutation::Truncate),
     ]
 }
 
-impl Mutation {
+impl FileMutation {
     fn apply(&self, bytes: &mut Vec<u8>) {
         if bytes.is_empty() {
             return;
@@ -376,30 +428,30 @@ impl Mutation {
         let mut lines: Vec<Vec<u8>> =
             bytes.split_inclusive(|b| *b == b'\n').map(<[u8]>::to_vec).collect();
         match self {
-            Mutation::Flip(i, bit) => {
+            FileMutation::Flip(i, bit) => {
                 let i = i.index(bytes.len());
                 bytes[i] ^= 1 << bit;
                 return;
             }
-            Mutation::Delete(i) => {
+            FileMutation::Delete(i) => {
                 bytes.remove(i.index(bytes.len()));
                 return;
             }
-            Mutation::Insert(i, piece) => {
+            FileMutation::Insert(i, piece) => {
                 let i = i.index(bytes.len());
                 bytes.splice(i..i, piece.bytes());
                 return;
             }
-            Mutation::Truncate(i) => {
+            FileMutation::Truncate(i) => {
                 bytes.truncate(i.index(bytes.len()));
                 return;
             }
-            Mutation::DeleteLine(i) => drop(lines.remove(i.index(lines.len()))),
-            Mutation::RepeatLine(i) => {
+            FileMutation::DeleteLine(i) => drop(lines.remove(i.index(lines.len()))),
+            FileMutation::RepeatLine(i) => {
                 let i = i.index(lines.len());
                 lines.insert(i, lines[i].clone());
             }
-            Mutation::MoveLine(i, j) => {
+            FileMutation::MoveLine(i, j) => {
                 let line = lines.remove(i.index(lines.len()));
                 lines.insert(j.index(lines.len() + 1), line);
             }
@@ -409,11 +461,11 @@ impl Mutation {
 }
 
 /// Loads a file as the program would. Returns whether it is a valid scenario.
-fn try_load(path: &Path) -> bool {
-    let (registry, library) = library();
+fn loads_as_scenario(path: &Path) -> bool {
+    let (registry, library) = registry_and_library();
     match library.load(path.to_str().expect("UTF-8"), &[]) {
         Ok(scenario) => {
-            let rng = Draws::new(7);
+            let rng = RandomStreams::new(7);
             let _ = scenario.boot(registry, &rng);
             let _ = Plan::draw(&scenario.faults, &scenario.swarm, &rng);
             true
@@ -430,8 +482,8 @@ fn try_load(path: &Path) -> bool {
 }
 
 fn mutant_path() -> &'static PathBuf {
-    static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| scratch("broken-mutants").join("mutant.toml"))
+    static MUTANT_PATH: OnceLock<PathBuf> = OnceLock::new();
+    MUTANT_PATH.get_or_init(|| scratch_dir("broken-mutants").join("mutant.toml"))
 }
 
 proptest! {
@@ -448,7 +500,7 @@ proptest! {
             mutation.apply(&mut bytes);
         }
         fs::write(mutant_path(), bytes).unwrap();
-        let is_valid = try_load(mutant_path());
+        let is_valid = loads_as_scenario(mutant_path());
         prop_assert!(is_valid || !mutations.is_empty(), "the unmodified scenario was rejected");
     }
 }

@@ -5,16 +5,16 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::program::{json, run, scratch};
+use crate::program::{run_json, run_scenario, scratch_dir};
 
-const FILE: &str = "sim/tests/broker_loads.toml";
+const SCENARIO_PATH: &str = "sim/tests/broker_loads.toml";
 
 fn metric(outcome: &Value, name: &str) -> f64 {
     outcome["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name}: {outcome}"))
 }
 
 fn run_passing(line: &str) -> Value {
-    let outcome = run(&format!("{FILE} {line}"));
+    let outcome = run_scenario(&format!("{SCENARIO_PATH} {line}"));
     assert_eq!(outcome["verdict"], "pass", "{line}: {outcome}");
     outcome
 }
@@ -36,14 +36,14 @@ fn every_codec_round_trips_records_in_fewer_bytes() {
 
 #[test]
 fn broker_run_is_deterministic() {
-    let verified = json(&format!("verify {FILE} --seed 3")).remove(0);
+    let verified = run_json(&format!("verify {SCENARIO_PATH} --seed 3")).remove(0);
     assert_eq!(verified["same"], true, "{verified}");
     assert_eq!(verified["digest"], run_passing("--seed 3")["digest"]);
 }
 
 #[test]
 fn plan_can_skip_batches() {
-    let plan = scratch("broker-loads").join("plan.toml");
+    let plan = scratch_dir("broker-loads").join("plan.toml");
     // Skip all operations of the blocking threads, and the producer's first batches.
     let text = "[plan]\nscenario = \"broker_loads\"\nseed = 5\ntool = \"0.1.0\"\n\
                 \n[[skip]]\nclient = 0\nops = [\"0..100000000\"]\n\
@@ -63,7 +63,7 @@ fn first_record_of_a_new_topic_is_accepted_without_retry() {
         for seed in 0..6 {
             let line =
                 format!("sim/tests/first_record.toml --seed {seed} --set cluster.hosts={hosts}");
-            let outcome = run(&line);
+            let outcome = run_scenario(&line);
             assert_eq!(outcome["verdict"], "pass", "{line}: {outcome}");
         }
     }

@@ -7,31 +7,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kernel::event::OpEnd;
+use kernel::event::OpOutcome;
 use kernel::registry::{Definition, NoParams, workload};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 /// Returns the registry entry of the `bystander` workload.
-pub fn registry_entry() -> Definition<Arc<dyn Workload>> {
-    workload("bystander", "Nothing.", |_: NoParams| Ok(Bystander))
+pub fn bystander_definition() -> Definition<Arc<dyn Workload>> {
+    workload("bystander", "Nothing.", |_: NoParams| Ok(BystanderWorkload))
 }
 
-struct Bystander;
+struct BystanderWorkload;
 
-impl Workload for Bystander {
+impl Workload for BystanderWorkload {
     fn clients(&self) -> u64 {
         1
     }
-    fn start(&self) -> Arc<dyn Load> {
-        Arc::new(Bystander)
+    fn start(&self) -> Arc<dyn WorkloadRun> {
+        Arc::new(BystanderWorkload)
     }
 }
 
-impl Load for Bystander {
+impl WorkloadRun for BystanderWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            client.invoked(0, "nothing", "", 0);
-            client.returned(0, OpEnd::Ok, 0, 0);
+            client.record_invocation(0, "nothing", "", 0);
+            client.record_return(0, OpOutcome::Ok, 0, 0);
             client.host.clock().sleep(Duration::from_secs(3_600)).await;
         })
     }

@@ -12,34 +12,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::{Arc, OnceLock};
 
-use kernel::claims::accept::scaled;
+use kernel::claims::accept::scale_constant;
 use kernel::claims::audit::{audit, siblings};
-use kernel::claims::figure::same;
-use kernel::claims::layout::Layout;
-use kernel::claims::{Role, Row, Simulated};
+use kernel::claims::figure::is_same_quantity;
+use kernel::claims::layout::ReportLayout;
+use kernel::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
 use kernel::library::Library;
 use kernel::registry::Registry;
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 
-use crate::program::{command, golden, json, root, scratch, wavetank};
+use crate::program::{
+    assert_golden, project_root, run_json, run_wavetank, scratch_dir, wavetank_command,
+};
 use crate::tank;
 
 fn registry() -> &'static Registry {
     static REGISTRY: OnceLock<&'static Registry> = OnceLock::new();
-    REGISTRY.get_or_init(|| leak(tank::registry()))
+    REGISTRY.get_or_init(|| leak(tank::builtin_registry()))
 }
 
-fn library() -> Library {
-    Library::find(registry())
+fn scenario_library() -> Library {
+    Library::discover(registry())
 }
 
-fn load(name: &str, sets: &[(String, String)]) -> Arc<Scenario> {
-    Arc::new(library().load(name, sets).unwrap_or_else(|e| panic!("{name}: {e:?}")))
+fn load_scenario(name: &str, sets: &[(String, String)]) -> Arc<Scenario> {
+    Arc::new(scenario_library().load(name, sets).unwrap_or_else(|e| panic!("{name}: {e:?}")))
 }
 
 fn all_scenarios() -> Vec<Arc<Scenario>> {
-    library().scenario_names().iter().map(|name| load(name, &[])).collect()
+    scenario_library().scenario_names().iter().map(|name| load_scenario(name, &[])).collect()
 }
 
 fn format_problems(problems: &[kernel::doc::Problem]) -> String {
@@ -49,15 +51,15 @@ fn format_problems(problems: &[kernel::doc::Problem]) -> String {
 #[test]
 fn claims_are_consistent() {
     let all = all_scenarios();
-    let library = library();
-    let problems = audit(&all, &library.document_names());
+    let library = scenario_library();
+    let problems = audit(&all, &library.report_names());
     assert!(problems.is_empty(), "\n{}", format_problems(&problems));
-    for name in library.document_names() {
-        let (file, text) = library.document(&name).unwrap();
+    for name in library.report_names() {
+        let (file, text) = library.report_layout_text(&name).unwrap();
         let rows = all.iter().flat_map(|s| &s.claims.rows).filter(|row| row.report == name);
-        let rows: Vec<&Row> = rows.collect();
+        let rows: Vec<&ClaimRow> = rows.collect();
         assert!(!rows.is_empty(), "{name}: no scenario claims a row of this report");
-        let layout = Layout::read(&file, &text, &rows);
+        let layout = ReportLayout::read(&file, &text, &rows);
         assert!(layout.is_ok(), "\n{}", format_problems(&layout.err().unwrap_or_default()));
     }
 }
@@ -68,14 +70,14 @@ fn claims_are_consistent() {
 fn report_inputs_match_effective_settings() {
     for scenario in all_scenarios() {
         for row in &scenario.claims.rows {
-            let Simulated::Setting(key) = &row.simulated else { continue };
+            let SimulatedQuantity::Setting(key) = &row.simulated else { continue };
             let value = &scenario
                 .effective
                 .iter()
                 .find(|e| e.key == *key)
                 .expect("the setting exists")
                 .value;
-            let matches_or_explained = same(&row.value, value) || !row.note.is_empty();
+            let matches_or_explained = is_same_quantity(&row.value, value) || !row.note.is_empty();
             assert!(
                 matches_or_explained,
                 "{}: `{}` claims {}, but the effective value is {value}",
@@ -92,43 +94,43 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
     assert!(!pairs.is_empty() && pairs.iter().all(|p| !p.differences.is_empty()));
     let name = pairs[0].other.name.clone();
     let before = pairs[0].differences.len();
-    let reports = library().document_names();
+    let reports = scenario_library().report_names();
     let at = all.iter().position(|s| s.name == name).unwrap();
     // A scenario that inherits through `like` already lists its differences, so clear `like`.
     let sets = [("cluster.hosts", "7"), ("like", "")];
-    all[at] = load(&name, &sets.map(|(key, value)| (key.to_string(), value.to_string())));
+    all[at] = load_scenario(&name, &sets.map(|(key, value)| (key.to_string(), value.to_string())));
     let problems = format_problems(&audit(&all, &reports));
     assert!(problems.contains(&format!("`cluster.hosts` is 3 here but 7 in the sibling `{name}`")));
     let after = siblings(&all).into_iter().find(|p| p.other.name == name).unwrap();
     assert_eq!(after.differences.len(), before + 1);
     // Titles may differ.
-    all[at] = load(&name, &[("title".to_string(), "Another".to_string())]);
+    all[at] = load_scenario(&name, &[("title".to_string(), "Another".to_string())]);
     assert!(audit(&all, &reports).is_empty());
 }
 
 /// Returns the value of each predicted row with seed 0. For a row with several metrics, this is the
 /// last divided by the first.
-fn predictions(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
+fn predicted_row_values(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
     let outcome = run(scenario, registry(), &Options::seed(0)).expect("the scenario runs");
     let metric = |name: &str| outcome.measure(name).map(kernel::check::Measure::number);
-    let value_of = |row: &Row| match &row.simulated {
-        Simulated::Measure(name, _) => metric(name),
-        Simulated::Order(names, _) => match (names.first()?, names.last()?) {
+    let value_of = |row: &ClaimRow| match &row.simulated {
+        SimulatedQuantity::Measure(name, _) => metric(name),
+        SimulatedQuantity::Order(names, _) => match (names.first()?, names.last()?) {
             ((None, first), (None, last)) => Some(metric(last)? / metric(first)?),
             _ => None,
         },
-        Simulated::Setting(_) => None,
+        SimulatedQuantity::Setting(_) => None,
     };
-    let rows = scenario.claims.rows.iter().filter(|row| row.role == Role::Predicted);
+    let rows = scenario.claims.rows.iter().filter(|row| row.role == ClaimRole::Predicted);
     rows.filter_map(|row| Some((row.row.clone(), value_of(row)?))).collect()
 }
 
 /// Constants that affect only fitted rows. A table transaction takes half a millisecond, which
 /// matters only for 10 KB writes, and the constant was fitted to their throughput.
-const WITHOUT_PREDICTIONS: [&str; 1] = ["cost.table_write.base"];
+const FIT_ONLY_CONSTANTS: [&str; 1] = ["cost.table_write.base"];
 
 /// For each constant, the scenario most likely to show its effect. This only shortens the search.
-const TRY_FIRST: [(&str, &str); 5] = [
+const SCENARIO_HINTS: [(&str, &str); 5] = [
     ("cost.interpreter.base", "index_lock_never_holds_log"),
     ("cost.snapshot_serialize.per_mb", "snapshots_cost_all_data"),
     ("cost.table_read.per_mb", "compressed_writes_1mb"),
@@ -138,7 +140,7 @@ const TRY_FIRST: [(&str, &str); 5] = [
 
 /// Returns overrides that shorten a workload for which CI runs only one seed. The full workload
 /// takes half a minute, and a tenth of its rows is enough here.
-fn fewer_rows(scenario: &Scenario) -> Vec<(String, String)> {
+fn shortening_overrides(scenario: &Scenario) -> Vec<(String, String)> {
     let few = |key: &str| key == "workload.0.rows" && scenario.ci.seeds == 1;
     let rows = scenario.effective.iter().filter(|e| few(&e.key));
     rows.map(|e| (e.key.clone(), "100000".to_string())).collect()
@@ -156,28 +158,29 @@ fn every_fitted_constant_affects_a_prediction() {
         constants.extend(fitted.map(|c| (scenario.head.profile.0.clone(), c.name.clone())));
     }
     assert!(!constants.is_empty());
-    all.retain(|s| s.claims.rows.iter().any(|row| row.role == Role::Predicted));
+    all.retain(|s| s.claims.rows.iter().any(|row| row.role == ClaimRole::Predicted));
     all.sort_by_key(|s| Reverse(s.ci.seeds));
     let mut before = BTreeMap::new();
-    for known in WITHOUT_PREDICTIONS {
+    for known in FIT_ONLY_CONSTANTS {
         let exists = constants.iter().any(|(_, constant)| constant == known);
         assert!(exists, "{known} is no longer a fitted constant");
     }
-    constants.retain(|(_, constant)| !WITHOUT_PREDICTIONS.contains(&constant.as_str()));
+    constants.retain(|(_, constant)| !FIT_ONLY_CONSTANTS.contains(&constant.as_str()));
     for (profile, constant) in constants {
         let mut scenarios: Vec<_> = all.iter().filter(|s| s.head.profile.0 == profile).collect();
-        scenarios.sort_by_key(|s| !TRY_FIRST.contains(&(&constant, &s.name)));
+        scenarios.sort_by_key(|s| !SCENARIO_HINTS.contains(&(&constant, &s.name)));
         let moved = scenarios.into_iter().any(|scenario| {
             let known = scenario.profile.constants.iter().find(|c| c.name == constant);
-            let Some((value, _)) = known.and_then(|known| scaled(&known.value, 120)) else {
+            let Some((value, _)) = known.and_then(|known| scale_constant(&known.value, 120)) else {
                 return false;
             };
             let name = &scenario.name;
-            let mut sets = fewer_rows(scenario);
-            let before =
-                before.entry(name.clone()).or_insert_with(|| predictions(&load(name, &sets)));
+            let mut sets = shortening_overrides(scenario);
+            let before = before
+                .entry(name.clone())
+                .or_insert_with(|| predicted_row_values(&load_scenario(name, &sets)));
             sets.push((format!("profile.{constant}.value"), value));
-            let after = predictions(&load(name, &sets));
+            let after = predicted_row_values(&load_scenario(name, &sets));
             before
                 .iter()
                 .any(|(row, b)| after.get(row).is_some_and(|a| (a / b - 1.0).abs() > 0.005))
@@ -186,18 +189,18 @@ fn every_fitted_constant_affects_a_prediction() {
     }
 }
 
-const CLAIMED: &str = "sim/tests/claimed.toml";
+const CLAIMS_SCENARIO: &str = "sim/tests/claimed.toml";
 
 #[test]
 fn small_claims_report_is_golden() {
-    let output = wavetank(&["reproduce", CLAIMED, "--jobs", "1"]);
+    let output = run_wavetank(&["reproduce", CLAIMS_SCENARIO, "--jobs", "1"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
-    golden("claimed.txt", &String::from_utf8_lossy(&output.stdout));
+    assert_golden("claimed.txt", &String::from_utf8_lossy(&output.stdout));
 }
 
 #[test]
 fn json_output_has_every_row_with_all_keys() {
-    let output = json(&format!("reproduce {CLAIMED} --seeds 0..3")).remove(0);
+    let output = run_json(&format!("reproduce {CLAIMS_SCENARIO} --seeds 0..3")).remove(0);
     let rows = output["rows"].as_array().unwrap();
     let keys = [
         "claim",
@@ -276,8 +279,8 @@ fn errors_for_broken_claims_are_golden() {
         ),
         ("varies", ("[cluster]", "varies = [\"cluster.host\"]\n[cluster]"), "`cluster.hosts`?"),
     ];
-    let dir = scratch("broken-claims");
-    let valid = fs::read_to_string(root().join(CLAIMED)).unwrap();
+    let dir = scratch_dir("broken-claims");
+    let valid = fs::read_to_string(project_root().join(CLAIMS_SCENARIO)).unwrap();
     let mut log = String::new();
     let mut problems = Vec::new();
     for (name, (old, new), phrase) in cases {
@@ -285,8 +288,10 @@ fn errors_for_broken_claims_are_golden() {
         let path = dir.join(format!("{name}.toml"));
         let text = valid.replacen(old, new, 1).replace("claimed.", &format!("{name}."));
         fs::write(&path, text).unwrap();
-        let output =
-            command(root(), &["reproduce", &path.display().to_string(), "--seeds", "0..1"]);
+        let output = wavetank_command(
+            project_root(),
+            &["reproduce", &path.display().to_string(), "--seeds", "0..1"],
+        );
         let output = { output }.output().unwrap();
         let text =
             String::from_utf8(output.stderr).unwrap().replace(&dir.display().to_string(), "");
@@ -297,7 +302,7 @@ fn errors_for_broken_claims_are_golden() {
         log += &format!("{name}, exit 65\n{text}\n");
     }
     assert!(problems.is_empty(), "\n{}", problems.join("\n"));
-    golden("broken_claims.txt", &log);
+    assert_golden("broken_claims.txt", &log);
 }
 
 #[test]
@@ -307,7 +312,7 @@ fn invalid_reproduce_arguments_are_usage_errors() {
         ("reproduce swarm", "no scenario claims a row of `swarm`"),
         ("reproduce 002 --seeds 3..3", "3..3 is empty"),
     ] {
-        let output = wavetank(&line.split(' ').collect::<Vec<_>>());
+        let output = run_wavetank(&line.split(' ').collect::<Vec<_>>());
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.code() == Some(64) && text.contains(phrase), "{line}: {text}");
     }

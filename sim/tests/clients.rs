@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 
 use crate::pages;
-use crate::program::{command, json_lines, root, scratch};
+use crate::program::{parse_json_lines, project_root, scratch_dir, wavetank_command};
 use crate::programs::tool_works;
 
 /// The interpreter in the shebang lines of these tests and of the manual, whatever is on `PATH`.
@@ -18,30 +18,34 @@ const PYTHON: &str = "/usr/bin/python3";
 /// A directory in which a test writes its files and runs the program.
 struct TestDir(PathBuf);
 
-/// A command's exit code, and its stdout and stderr, both verbatim (`raw`) and with whitespace
-/// collapsed (`text`).
+/// A command's exit code, and its stdout and stderr, both verbatim (`raw_text`) and with whitespace
+/// collapsed (`collapsed_text`).
 struct CommandOutput {
-    code: i32,
-    raw: String,
-    text: String,
+    exit_code: i32,
+    raw_text: String,
+    collapsed_text: String,
 }
 
 impl CommandOutput {
     #[track_caller]
-    fn expect(&self, code: i32, phrases: &[&str]) {
-        assert_eq!(self.code, code, "{}", self.raw);
+    fn assert_exit_and_phrases(&self, code: i32, phrases: &[&str]) {
+        assert_eq!(self.exit_code, code, "{}", self.raw_text);
         for phrase in phrases {
-            assert!(self.text.contains(phrase), "`{phrase}` is missing:\n{}", self.raw);
+            assert!(
+                self.collapsed_text.contains(phrase),
+                "`{phrase}` is missing:\n{}",
+                self.raw_text
+            );
         }
     }
 }
 
 impl TestDir {
     fn new(name: &str) -> TestDir {
-        TestDir(scratch(&format!("clients_{name}")))
+        TestDir(scratch_dir(&format!("clients_{name}")))
     }
 
-    fn file(&self, name: &str, text: &str) -> &TestDir {
+    fn write_file(&self, name: &str, text: &str) -> &TestDir {
         fs::write(self.0.join(name), text).unwrap();
         fs::set_permissions(self.0.join(name), fs::Permissions::from_mode(0o755)).unwrap();
         self
@@ -49,7 +53,7 @@ impl TestDir {
 
     /// Writes `client.sh`, which prints `load` in the load phase and `after` afterwards, with one
     /// `write` per line.
-    fn client(&self, load: &[&str], after: &[&str]) -> &TestDir {
+    fn write_client_script(&self, load: &[&str], after: &[&str]) -> &TestDir {
         let echo = |lines: &[&str]| -> String {
             let quoted = lines.iter().map(|line| line.replace('\'', r"'\''"));
             quoted.map(|line| format!("printf '%s\\n' '{line}'\n")).collect()
@@ -58,111 +62,126 @@ impl TestDir {
         let after = echo(after);
         let script =
             format!("#!/bin/sh\nif [ $WAVETANK_PHASE = load ]; then :\n{load}else :\n{after}fi\n");
-        self.file("client.sh", &script)
+        self.write_file("client.sh", &script)
     }
 
     /// Writes `test.toml`: one host runs `server`, and one client runs `client.sh` once.
-    fn scenario(&self, server: &str, more: &str) -> &TestDir {
+    fn write_scenario(&self, server: &str, more: &str) -> &TestDir {
         let text = format!(
             "title = 'test'\nprofile = 'ssd_lan'\nduration = '3s'\n[cluster]\nhosts = 1\n\
              program = '''{server}'''\n[[workload]]\nkind = 'program'\nrun = './client.sh'\ncount = 1\n{more}"
         );
-        self.file("test.toml", &text)
+        self.write_file("test.toml", &text)
     }
 
     /// Runs `wavetank` with the space-separated arguments in `line`.
-    fn run(&self, line: &str) -> CommandOutput {
+    fn run_wavetank(&self, line: &str) -> CommandOutput {
         let args: Vec<&str> = line.split(' ').collect();
-        let output =
-            command(&self.0, &args).env("WAVETANK_STATE", self.0.join("state")).output().unwrap();
-        let raw = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        let text = raw.split_whitespace().collect::<Vec<_>>().join(" ");
-        CommandOutput { code: output.status.code().unwrap(), raw, text }
+        let output = wavetank_command(&self.0, &args)
+            .env("WAVETANK_STATE", self.0.join("state"))
+            .output()
+            .unwrap();
+        let raw_text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let collapsed_text = raw_text.split_whitespace().collect::<Vec<_>>().join(" ");
+        CommandOutput { exit_code: output.status.code().unwrap(), raw_text, collapsed_text }
     }
 
-    fn json(&self, line: &str) -> Vec<Value> {
-        json_lines(self.run(line).raw.as_bytes())
+    fn run_json(&self, line: &str) -> Vec<Value> {
+        parse_json_lines(self.run_wavetank(line).raw_text.as_bytes())
     }
 }
 
-const IDLE: &str = "sleep 1000";
-const DURABLE: &str = "[check]\nalways = ['acked_durable']\n";
-const WRITE: &str = r#"{"f": "write", "key": "a", "in": "paid"}"#;
-const READ: &str = r#"{"f": "read", "key": "a", "out": "paid"}"#;
+const IDLE_COMMAND: &str = "sleep 1000";
+const DURABILITY_CHECK_TOML: &str = "[check]\nalways = ['acked_durable']\n";
+const WRITE_OP_JSON: &str = r#"{"f": "write", "key": "a", "in": "paid"}"#;
+const READ_OP_JSON: &str = r#"{"f": "read", "key": "a", "out": "paid"}"#;
 
-fn event(kind: &str, process: u64, f: &str, value: &str) -> String {
+fn history_event_json(kind: &str, process: u64, f: &str, value: &str) -> String {
     format!(r#"{{"type": "{kind}", "process": {process}, "f": "{f}", "value": {value}}}"#)
 }
 
 /// Returns the events of sequential operations, each given as (f, argument, result).
-fn sequence(operations: &[(&str, &str, &str)]) -> Vec<String> {
+fn sequential_history(operations: &[(&str, &str, &str)]) -> Vec<String> {
     let both = |(f, input, output): &(&str, &str, &str)| {
-        [event("invoke", 0, f, input), event("ok", 0, f, output)]
+        [history_event_json("invoke", 0, f, input), history_event_json("ok", 0, f, output)]
     };
     operations.iter().flat_map(both).collect()
 }
 
-fn lines(lines: &[String]) -> Vec<&str> {
+fn as_strs(lines: &[String]) -> Vec<&str> {
     lines.iter().map(String::as_str).collect()
 }
 
 #[test]
 fn pass_reports_what_was_checked() {
     let dir = TestDir::new("pass");
-    dir.client(&[WRITE, READ], &[READ])
-        .scenario(IDLE, "[check]\nalways = ['acked_durable', 'linearizable']");
+    dir.write_client_script(&[WRITE_OP_JSON, READ_OP_JSON], &[READ_OP_JSON])
+        .write_scenario(IDLE_COMMAND, "[check]\nalways = ['acked_durable', 'linearizable']");
     let checked = "1 write acknowledged, 1 read back, 2 reads linearizable";
-    dir.run("run test.toml").expect(0, &[checked, "0 faults injected", "2 checks held"]);
-    dir.run("sweep test.toml --seeds 0..3")
-        .expect(0, &["3 seeds passed: 3 writes acknowledged, 3 read back"]);
-    dir.client(&[], &[]).run("run test.toml").expect(0, &["0 operations printed by the clients"]);
-    dir.client(&[WRITE], &[]).scenario(IDLE, "[check]\nalways = []");
-    dir.run("run test.toml").expect(0, &["no check is enabled"]);
+    dir.run_wavetank("run test.toml")
+        .assert_exit_and_phrases(0, &[checked, "0 faults injected", "2 checks held"]);
+    dir.run_wavetank("sweep test.toml --seeds 0..3")
+        .assert_exit_and_phrases(0, &["3 seeds passed: 3 writes acknowledged, 3 read back"]);
+    dir.write_client_script(&[], &[])
+        .run_wavetank("run test.toml")
+        .assert_exit_and_phrases(0, &["0 operations printed by the clients"]);
+    dir.write_client_script(&[WRITE_OP_JSON], &[])
+        .write_scenario(IDLE_COMMAND, "[check]\nalways = []");
+    dir.run_wavetank("run test.toml").assert_exit_and_phrases(0, &["no check is enabled"]);
 }
 
 #[test]
 fn client_mistakes_never_pass() {
     let dir = TestDir::new("mistakes");
-    dir.scenario(IDLE, DURABLE);
-    let invoke = event("invoke", 0, "write", "1");
-    let ok = event("ok", 0, "write", "1");
+    dir.write_scenario(IDLE_COMMAND, DURABILITY_CHECK_TOML);
+    let invoke = history_event_json("invoke", 0, "write", "1");
+    let ok = history_event_json("ok", 0, "write", "1");
     let buffered = format!("{invoke}\n{ok}");
-    let transfer = sequence(&[("transfer", "1", "1")]);
+    let transfer = sequential_history(&[("transfer", "1", "1")]);
     let cases: [(&[&str], &[&str], i32, &str); 10] = [
-        (&[WRITE], &[r#"{"f": "read", "key": "a", "out": ""}"#], 1, "the client must print null"),
-        (&[WRITE], &[], 6, r#"never read back, first c1's write "a" = "paid""#),
-        (&[WRITE], &[r#"{"f": "read", "key": "A", "out": "paid"}"#], 6, "never read back"),
-        (&[WRITE], &["{'f': 'read', 'key': 'a', 'out': None}"], 6, "'out': None}"),
-        (&[r#"{"f": "write", "key": "a", "value": 1}"#], &[READ], 6, "has no `in`"),
-        (&[READ], &[READ], 6, "no write was acknowledged"),
+        (
+            &[WRITE_OP_JSON],
+            &[r#"{"f": "read", "key": "a", "out": ""}"#],
+            1,
+            "the client must print null",
+        ),
+        (&[WRITE_OP_JSON], &[], 6, r#"never read back, first c1's write "a" = "paid""#),
+        (&[WRITE_OP_JSON], &[r#"{"f": "read", "key": "A", "out": "paid"}"#], 6, "never read back"),
+        (&[WRITE_OP_JSON], &["{'f': 'read', 'key': 'a', 'out': None}"], 6, "'out': None}"),
+        (&[r#"{"f": "write", "key": "a", "value": 1}"#], &[READ_OP_JSON], 6, "has no `in`"),
+        (&[READ_OP_JSON], &[READ_OP_JSON], 6, "no write was acknowledged"),
         (&[&buffered], &[], 6, "flush it after each line"),
         (&[&ok], &[], 6, "has no open operation"),
         (&[&invoke, &invoke], &[], 6, "is still open"),
-        (&lines(&transfer), &[], 6, "transfer"),
+        (&as_strs(&transfer), &[], 6, "transfer"),
     ];
     for (load, after, code, phrase) in cases {
-        dir.client(load, after).run("run test.toml").expect(code, &[phrase]);
+        dir.write_client_script(load, after)
+            .run_wavetank("run test.toml")
+            .assert_exit_and_phrases(code, &[phrase]);
     }
 }
 
 #[test]
 fn stale_read_fails_by_default_and_is_shown_with_client_values() {
     let dir = TestDir::new("stale");
-    let history = sequence(&[
+    let history = sequential_history(&[
         ("write", r#""old""#, "null"),
         ("write", r#""new""#, "null"),
         ("read", "null", r#""old""#),
     ]);
-    dir.client(&lines(&history), &[]).scenario("sh -c 'echo ready; sleep 1000'", "");
-    let output = dir.run("run test.toml --keep-history kept.edn --report run.html");
-    output.expect(
+    dir.write_client_script(&as_strs(&history), &[])
+        .write_scenario("sh -c 'echo ready; sleep 1000'", "");
+    let output = dir.run_wavetank("run test.toml --keep-history kept.edn --report run.html");
+    output.assert_exit_and_phrases(
         1,
         &[r#"stale read; c1's write "new" at 1.0"#, r#"c1 completes read -> "old""#, "n1 | ready"],
     );
-    assert!(!output.text.contains("candidate"), "{}", output.raw);
+    assert!(!output.collapsed_text.contains("candidate"), "{}", output.raw_text);
     assert!(fs::read_to_string(dir.0.join("run.html")).unwrap().contains(r#""blamed":true"#));
-    dir.run("judge kept.edn").expect(1, &["violated"]);
-    dir.run("run test.toml --allow-stale-reads").expect(0, &["no check is enabled"]);
+    dir.run_wavetank("judge kept.edn").assert_exit_and_phrases(1, &["violated"]);
+    dir.run_wavetank("run test.toml --allow-stale-reads")
+        .assert_exit_and_phrases(0, &["no check is enabled"]);
 }
 
 #[test]
@@ -172,27 +191,32 @@ fn transactions_are_checked_at_the_chosen_level() {
     let first = update("null", "1");
     let second = update("null", "2");
     let lost_update = [
-        event("invoke", 0, "txn", &first),
-        event("invoke", 1, "txn", &second),
-        event("ok", 0, "txn", &first),
-        event("ok", 1, "txn", &second),
+        history_event_json("invoke", 0, "txn", &first),
+        history_event_json("invoke", 1, "txn", &second),
+        history_event_json("ok", 0, "txn", &first),
+        history_event_json("ok", 1, "txn", &second),
     ];
-    dir.client(&lines(&lost_update), &[]).scenario(IDLE, "");
-    dir.run("run test.toml --consistency read-committed").expect(0, &["2 reads consistent"]);
-    dir.run("run test.toml --consistency snapshot-isolation")
-        .expect(1, &["consistent:", "lost-update"]);
-    dir.run("run test.toml --model sett").expect(65, &["unknown model `sett`"]);
-    dir.run("run test.toml --model set").expect(6, &["cannot be checked"]);
+    dir.write_client_script(&as_strs(&lost_update), &[]).write_scenario(IDLE_COMMAND, "");
+    dir.run_wavetank("run test.toml --consistency read-committed")
+        .assert_exit_and_phrases(0, &["2 reads consistent"]);
+    dir.run_wavetank("run test.toml --consistency snapshot-isolation")
+        .assert_exit_and_phrases(1, &["consistent:", "lost-update"]);
+    dir.run_wavetank("run test.toml --model sett")
+        .assert_exit_and_phrases(65, &["unknown model `sett`"]);
+    dir.run_wavetank("run test.toml --model set")
+        .assert_exit_and_phrases(6, &["cannot be checked"]);
 }
 
 #[test]
 fn lost_set_element_is_detected() {
     let dir = TestDir::new("set");
-    let adds = sequence(&[("add", "1", "1"), ("add", "2", "2")]);
-    dir.scenario(IDLE, DURABLE);
+    let adds = sequential_history(&[("add", "1", "1"), ("add", "2", "2")]);
+    dir.write_scenario(IDLE_COMMAND, DURABILITY_CHECK_TOML);
     for (found, code, phrase) in [("[2, 1]", 0, "2 read back"), ("[1]", 1, "writes lost: 1 of 2")] {
-        let read = sequence(&[("read", "null", found)]);
-        dir.client(&lines(&adds), &lines(&read)).run("run test.toml").expect(code, &[phrase]);
+        let read = sequential_history(&[("read", "null", found)]);
+        dir.write_client_script(&as_strs(&adds), &as_strs(&read))
+            .run_wavetank("run test.toml")
+            .assert_exit_and_phrases(code, &[phrase]);
     }
 }
 
@@ -202,18 +226,24 @@ fn user_text_is_escaped_in_the_output() {
     let key = r#""key": "a\n::error::x\u001b[2J""#;
     let write = format!(r#"{{"f": "write", {key}, "in": 1}}"#);
     let read = format!(r#"{{"f": "read", {key}}}"#);
-    dir.client(&[&write], &[&read])
-        .scenario(r#"sh -c 'printf "\033[2J\r::error::y\n"; sleep 1000'"#, DURABLE);
-    let output = dir.run("run test.toml --trace short");
-    output.expect(1, &["::error::y"]);
-    assert!(!output.raw.contains(['\x1b', '\r']), "{:?}", output.raw);
-    assert!(output.raw.lines().all(|line| !line.trim_start().starts_with("::")), "{}", output.raw);
+    dir.write_client_script(&[&write], &[&read]).write_scenario(
+        r#"sh -c 'printf "\033[2J\r::error::y\n"; sleep 1000'"#,
+        DURABILITY_CHECK_TOML,
+    );
+    let output = dir.run_wavetank("run test.toml --trace short");
+    output.assert_exit_and_phrases(1, &["::error::y"]);
+    assert!(!output.raw_text.contains(['\x1b', '\r']), "{:?}", output.raw_text);
+    assert!(
+        output.raw_text.lines().all(|line| !line.trim_start().starts_with("::")),
+        "{}",
+        output.raw_text
+    );
 }
 
 #[test]
 fn server_exit_is_a_failure_unless_a_stop_was_requested() {
     let dir = TestDir::new("exits");
-    dir.file("client.sh", "#!/bin/sh\nsleep 2\n");
+    dir.write_file("client.sh", "#!/bin/sh\nsleep 2\n");
     let stop = "[[fault]]\nkind = 'stop'\nwhen = '500ms'\nlasts = '100ms'\n";
     for (server, more, code, phrase) in [
         ("sleep 1000 & sleep 1.5; echo fatal; exit 1", "", 3, "exited with 1: fatal"),
@@ -222,19 +252,21 @@ fn server_exit_is_a_failure_unless_a_stop_was_requested() {
         (r#"trap "kill -SEGV $$" TERM; sleep 1000 & wait"#, stop, 3, "exited with 139"),
         ("echo bad option; exit 2", "", 6, "even without faults: n1 exited with 2 n1 | bad option"),
     ] {
-        dir.scenario(&format!("sh -c '{server}'"), more)
-            .run("run test.toml")
-            .expect(code, &[phrase]);
+        dir.write_scenario(&format!("sh -c '{server}'"), more)
+            .run_wavetank("run test.toml")
+            .assert_exit_and_phrases(code, &[phrase]);
     }
 }
 
 #[test]
 fn server_that_cannot_restart_after_a_fault_fails() {
     let dir = TestDir::new("first_startup");
-    dir.file("client.sh", "#!/bin/sh\nsleep 1\n");
+    dir.write_file("client.sh", "#!/bin/sh\nsleep 1\n");
     let server = "sh -c 'test -e lock && exit 1; touch lock; sleep 1000'";
     let more = "delay = '1s'\n[[fault]]\nkind = 'crash'\nwhen = '100ms'\nlasts = '100ms'\n";
-    dir.scenario(server, more).run("run test.toml").expect(3, &["exited with 1"]);
+    dir.write_scenario(server, more)
+        .run_wavetank("run test.toml")
+        .assert_exit_and_phrases(3, &["exited with 1"]);
 }
 
 #[test]
@@ -243,43 +275,50 @@ fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
         return;
     }
     let dir = TestDir::new("hangs");
-    dir.file("store.py", STORE);
+    dir.write_file("store.py", HTTP_STORE_SCRIPT);
     // Without `sync`, the final power loss could remove the lock file, which would end the hang.
     let server =
         "sh -c 'test -e lock && sleep 1000; touch lock; sync; exec store.py 0.0.0.0 fsync'";
     let text = format!(
         "title = 'test'\nprofile = 'ssd_lan'\nduration = '2s'\n[cluster]\nhosts = 1\n\
          program = \"{server}\"\n[[workload]]\nkind = 'wire_put'\nprotocol = 'http'\nport = 8080\n\
-         clients = 1\ndelay = '1s'\n[[fault]]\nkind = 'crash'\nwhen = '100ms'\nlasts = '100ms'\n{DURABLE}"
+         clients = 1\ndelay = '1s'\n[[fault]]\nkind = 'crash'\nwhen = '100ms'\nlasts = '100ms'\n{DURABILITY_CHECK_TOML}"
     );
-    dir.file("test.toml", &text).run("run test.toml").expect(1, &["does not answer reads"]);
+    dir.write_file("test.toml", &text)
+        .run_wavetank("run test.toml")
+        .assert_exit_and_phrases(1, &["does not answer reads"]);
 }
 
 #[test]
 fn workload_that_breaks_without_a_fault_does_not_pass() {
     let dir = TestDir::new("breaks_down");
-    dir.scenario(IDLE, DURABLE);
-    let open = event("invoke", 0, "read", "null");
-    let write = sequence(&[("write", "1", "1")]);
-    let read = sequence(&[("read", "null", "1")]);
+    dir.write_scenario(IDLE_COMMAND, DURABILITY_CHECK_TOML);
+    let open = history_event_json("invoke", 0, "read", "null");
+    let write = sequential_history(&[("write", "1", "1")]);
+    let read = sequential_history(&[("read", "null", "1")]);
     for (ending, phrase) in
         [("sleep 1000", "did the server hang"), ("echo NameError; exit 1", "c1 | NameError")]
     {
-        dir.client(&[&write[0], &write[1], &open], &lines(&read));
+        dir.write_client_script(&[&write[0], &write[1], &open], &as_strs(&read));
         let script = fs::read_to_string(dir.0.join("client.sh")).unwrap();
-        dir.file("client.sh", &script.replace("else :", &format!("sleep 0.01; {ending}\nelse :")));
-        let output = dir.run("run test.toml --set think=0ns");
-        output.expect(6, &[phrase]);
+        dir.write_file(
+            "client.sh",
+            &script.replace("else :", &format!("sleep 0.01; {ending}\nelse :")),
+        );
+        let output = dir.run_wavetank("run test.toml --set think=0ns");
+        output.assert_exit_and_phrases(6, &[phrase]);
     }
 }
 
 #[test]
 fn known_client_mistake_still_fails_a_sweep() {
     let dir = TestDir::new("known");
-    dir.client(&["{'f': 'write'}"], &[]).scenario(IDLE, DURABLE);
-    dir.run("sweep test.toml --seeds 0..2 --known known.jsonl --remember").expect(6, &[]);
-    dir.run("sweep test.toml --seeds 0..2 --known known.jsonl --new-only")
-        .expect(6, &["not valid JSON"]);
+    dir.write_client_script(&["{'f': 'write'}"], &[])
+        .write_scenario(IDLE_COMMAND, DURABILITY_CHECK_TOML);
+    dir.run_wavetank("sweep test.toml --seeds 0..2 --known known.jsonl --remember")
+        .assert_exit_and_phrases(6, &[]);
+    dir.run_wavetank("sweep test.toml --seeds 0..2 --known known.jsonl --new-only")
+        .assert_exit_and_phrases(6, &["not valid JSON"]);
 }
 
 #[test]
@@ -287,23 +326,25 @@ fn read_back_time_is_not_capped() {
     let dir = TestDir::new("within");
     let script = "#!/bin/sh\n[ $WAVETANK_PHASE = load ] || [ $(date +%s) -gt 1767225630 ] || \
                   { sleep 5; exit 1; }\n";
-    dir.file("client.sh", script)
-        .scenario(IDLE, "within = '60s'\n[check]\nalways = ['command_succeeds']");
-    dir.run("run test.toml").expect(0, &[]);
-    dir.run("run test.toml --set within=10s").expect(1, &["until `within` has passed"]);
+    dir.write_file("client.sh", script)
+        .write_scenario(IDLE_COMMAND, "within = '60s'\n[check]\nalways = ['command_succeeds']");
+    dir.run_wavetank("run test.toml").assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank("run test.toml --set within=10s")
+        .assert_exit_and_phrases(1, &["until `within` has passed"]);
 }
 
 #[test]
 fn leader_fault_without_a_leader_is_vacuous() {
     let dir = TestDir::new("leader");
     let fault = "[[fault]]\nkind = 'crash'\non = 'leader'\nwhen = '1ms'\nlasts = '1ms'\n";
-    dir.client(&[WRITE, READ], &[]).scenario(IDLE, fault);
-    dir.run("sweep test.toml --seeds 0..3")
-        .expect(6, &["no `program` node ever reported that role"]);
+    dir.write_client_script(&[WRITE_OP_JSON, READ_OP_JSON], &[])
+        .write_scenario(IDLE_COMMAND, fault);
+    dir.run_wavetank("sweep test.toml --seeds 0..3")
+        .assert_exit_and_phrases(6, &["no `program` node ever reported that role"]);
 }
 
 /// An HTTP store. Arguments: the address to bind, and whether it calls fsync.
-const STORE: &str = r#"#!/usr/bin/python3
+const HTTP_STORE_SCRIPT: &str = r#"#!/usr/bin/python3
 import http.server, os, sys
 class Store(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
@@ -331,16 +372,19 @@ fn store_without_fsync_fails_at_any_duration() {
         return;
     }
     let dir = TestDir::new("fsync");
-    dir.file("store.py", STORE);
+    dir.write_file("store.py", HTTP_STORE_SCRIPT);
     let storm = |more: &str, fsync_mode: &str| {
-        dir.run(&format!(
+        dir.run_wavetank(&format!(
             "storm --speaks http --port 8080 --clients 1 --calm {more} -- ./store.py 0.0.0.0 {fsync_mode}"
         ))
     };
     let cause = "The final power loss of all hosts causes the failure";
-    storm("--seeds 0..3", "never").expect(1, &["acknowledged writes lost", cause, "n1 | serving"]);
-    storm("--seed 0 --duration 1s", "fsync").expect(0, &["read back", "reads linearizable"]);
-    storm("--seed 0 --duration 1s --final-fault crash", "never").expect(0, &["read back"]);
+    storm("--seeds 0..3", "never")
+        .assert_exit_and_phrases(1, &["acknowledged writes lost", cause, "n1 | serving"]);
+    storm("--seed 0 --duration 1s", "fsync")
+        .assert_exit_and_phrases(0, &["read back", "reads linearizable"]);
+    storm("--seed 0 --duration 1s --final-fault crash", "never")
+        .assert_exit_and_phrases(0, &["read back"]);
 }
 
 #[test]
@@ -349,7 +393,7 @@ fn misconfiguration_is_reported_and_stops_the_storm() {
         return;
     }
     let dir = TestDir::new("setup");
-    dir.file("store.py", STORE).file("seed.txt", "x");
+    dir.write_file("store.py", HTTP_STORE_SCRIPT).write_file("seed.txt", "x");
     for (options, address, cause) in [
         (
             "--speaks http --port 8081",
@@ -362,8 +406,8 @@ fn misconfiguration_is_reported_and_stops_the_storm() {
         let line = format!(
             "storm {options} --duration 1s --clients 1 --env GREETING=hi --file seed.txt:conf/"
         );
-        let output = dir.run(&format!("{line} -- ./store.py {address} fsync"));
-        output.expect(
+        let output = dir.run_wavetank(&format!("{line} -- ./store.py {address} fsync"));
+        output.assert_exit_and_phrases(
             6,
             &[
                 "1 of 20 in",
@@ -378,29 +422,31 @@ fn misconfiguration_is_reported_and_stops_the_storm() {
 #[test]
 fn worker_memory_limit_does_not_apply_to_the_program() {
     let dir = TestDir::new("memory");
-    dir.file("client.sh", "#!/bin/sh\ndd if=/dev/null bs=1G\n").scenario(IDLE, "");
-    dir.run("sweep test.toml --seeds 0..1 --memory 512MiB").expect(0, &["1 command exited with 0"]);
+    dir.write_file("client.sh", "#!/bin/sh\ndd if=/dev/null bs=1G\n")
+        .write_scenario(IDLE_COMMAND, "");
+    dir.run_wavetank("sweep test.toml --seeds 0..1 --memory 512MiB")
+        .assert_exit_and_phrases(0, &["1 command exited with 0"]);
 }
 
 #[test]
 fn storm_supports_sweep_options() {
     let dir = TestDir::new("sweep");
-    dir.client(&[WRITE], &[r#"{"f": "read", "key": "a"}"#]);
+    dir.write_client_script(&[WRITE_OP_JSON], &[r#"{"f": "read", "key": "a"}"#]);
     let storm = "storm --client ./client.sh --seeds 0..4 --duration 300ms --jobs 2 --set settle=5s";
-    dir.run(&format!("{storm} --junit j.xml --report r.html -- sleep 1000"))
-        .expect(1, &["4 of 4 failed"]);
+    dir.run_wavetank(&format!("{storm} --junit j.xml --report r.html -- sleep 1000"))
+        .assert_exit_and_phrases(1, &["4 of 4 failed"]);
     assert!(fs::read_to_string(dir.0.join("j.xml")).unwrap().contains("acknowledged writes lost"));
     assert!(dir.0.join("r.html").exists());
-    let runs = dir.json(&format!("{storm} --out kept --format json -- sleep 1000"));
+    let runs = dir.run_json(&format!("{storm} --out kept --format json -- sleep 1000"));
     assert_eq!(
         runs.iter().map(|run| run["seed"].as_u64()).collect::<Vec<_>>(),
         [0, 1, 2, 3].map(Some)
     );
-    dir.run(&format!("{storm} --out kept -- sleep 1000"))
-        .expect(1, &["4 of 4 seeds are there already"]);
-    dir.client(&[WRITE], &[READ]);
-    dir.run(&format!("{storm} --out kept -- sleep 1000"))
-        .expect(65, &["of the programs under test"]);
+    dir.run_wavetank(&format!("{storm} --out kept -- sleep 1000"))
+        .assert_exit_and_phrases(1, &["4 of 4 seeds are there already"]);
+    dir.write_client_script(&[WRITE_OP_JSON], &[READ_OP_JSON]);
+    dir.run_wavetank(&format!("{storm} --out kept -- sleep 1000"))
+        .assert_exit_and_phrases(65, &["of the programs under test"]);
 }
 
 #[test]
@@ -408,14 +454,15 @@ fn clients_in_the_manual_detect_redis_without_persistence() {
     if !tool_works(&["redis-server", "--version"]) || !tool_works(&[PYTHON, "--version"]) {
         return;
     }
-    let page = fs::read_to_string(root().join("sim/docs/clients.md")).unwrap();
+    let page = fs::read_to_string(project_root().join("sim/docs/clients.md")).unwrap();
     let dir = TestDir::new("manual");
     for language in ["python", "bash"] {
-        dir.file("client", pages::blocks(&page, language)[0]);
+        dir.write_file("client", pages::code_blocks(&page, language)[0]);
         let storm =
             "storm --clients 2 --client ./client --duration 1s --seeds 0..2 -- redis-server";
-        let durable = dir.run(&format!("{storm} --appendonly yes --appendfsync always"));
-        durable.expect(0, &["2 seeds passed", "reads linearizable"]);
-        dir.run(&format!("{storm} --appendonly no")).expect(1, &["acknowledged writes lost"]);
+        let durable = dir.run_wavetank(&format!("{storm} --appendonly yes --appendfsync always"));
+        durable.assert_exit_and_phrases(0, &["2 seeds passed", "reads linearizable"]);
+        dir.run_wavetank(&format!("{storm} --appendonly no"))
+            .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
     }
 }

@@ -4,17 +4,17 @@
 
 use rustix::process::Signal;
 
-use crate::probe::{is_empty, signal_and_wait, spawn_until_created};
-use crate::program::{json, scratch};
+use crate::probe::{is_empty_dir, signal_and_wait, spawn_until_created};
+use crate::program::{run_json, scratch_dir};
 
 #[test]
 fn both_sides_get_the_same_kills_and_changes() {
-    let dir = scratch("compare");
+    let dir = scratch_dir("compare");
     // Without this, `compare` falls back to loopback where it cannot create network namespaces.
     let links = std::env::var_os("CI_REQUIRE_TOOLS").map_or("", |_| "--links namespaces");
     let line = format!("compare {} --runs 2 --kills 3 --steady 3s --rate 40/s", dir.display());
-    let report = json(&format!("{line} {links}")).remove(0);
-    assert!(is_empty(&dir));
+    let report = run_json(&format!("{line} {links}")).remove(0);
+    assert!(is_empty_dir(&dir));
     assert!(report["profile"].as_str().unwrap().contains("Measured on "));
     for side in ["real", "simulated"] {
         let run = |at: usize, name: &str, run: usize| {
@@ -34,7 +34,7 @@ fn both_sides_get_the_same_kills_and_changes() {
 
 #[test]
 fn sigterm_leaves_no_processes_or_files() {
-    let dir = scratch("compare-signal");
+    let dir = scratch_dir("compare-signal");
     let compare = spawn_until_created(
         &["compare", "--profile", "ssd_lan", "--links", "loopback", "--for", "etcd"],
         &dir,
@@ -49,5 +49,5 @@ fn sigterm_leaves_no_processes_or_files() {
     assert_eq!(running(), 3);
     assert_eq!(signal_and_wait(compare, Signal::TERM), Some(130));
     assert_eq!(running(), 0);
-    assert!(is_empty(&dir));
+    assert!(is_empty_dir(&dir));
 }

@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use crate::program::{run, scratch, wavetank};
+use crate::program::{run_scenario, run_wavetank, scratch_dir};
 
 /// The duration of the partition in `long_cut.toml`.
 const PARTITION_MS: f64 = 60_000.0;
@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT_MS: f64 = 200.0;
 
 /// Returns the milliseconds from the heal until the blocked write is acknowledged.
 fn recovery_delay_ms(seed: u64, sets: &str) -> f64 {
-    let outcome = run(&format!("sim/tests/long_cut.toml --seed {seed}{sets}"));
+    let outcome = run_scenario(&format!("sim/tests/long_cut.toml --seed {seed}{sets}"));
     assert_eq!(outcome["verdict"], "pass", "{outcome}");
     outcome["measures"]["write_max"].as_f64().expect("a write") - PARTITION_MS
 }
@@ -49,12 +49,12 @@ fn recovery_by_tcp_retransmission_takes_much_longer() {
 fn follower_detects_a_lost_fetch_response() {
     const PARTITION_MS: f64 = 6_500.0;
     // The reconnect backoff plus the connect timeout, each twice the maximum wait of a fetch.
-    const RECONNECT_MS: f64 = 2.0 * 2.0 * 500.0;
+    const MAX_RECONNECT_MS: f64 = 2.0 * 2.0 * 500.0;
     for seed in 0..4 {
-        let outcome = run(&format!("sim/tests/cut_replica.toml --seed {seed}"));
+        let outcome = run_scenario(&format!("sim/tests/cut_replica.toml --seed {seed}"));
         assert_eq!(outcome["verdict"], "pass", "{outcome}");
         let delay_ms = outcome["measures"]["write_max"].as_f64().expect("a write") - PARTITION_MS;
-        assert!(delay_ms <= RECONNECT_MS, "seed {seed}: {delay_ms} ms");
+        assert!(delay_ms <= MAX_RECONNECT_MS, "seed {seed}: {delay_ms} ms");
     }
 }
 
@@ -63,7 +63,7 @@ fn follower_detects_a_lost_fetch_response() {
 #[test]
 fn grid_workload_resumes_when_a_node_is_reachable_again() {
     let load_time = |sets: &str| {
-        let outcome = run(&format!("sim/tests/cut_grid.toml --seed 1{sets}"));
+        let outcome = run_scenario(&format!("sim/tests/cut_grid.toml --seed 1{sets}"));
         assert_eq!(outcome["verdict"], "pass", "{outcome}");
         outcome["measures"]["load_time"].as_f64().expect("the `load_time` metric")
     };
@@ -77,7 +77,7 @@ fn grid_workload_resumes_when_a_node_is_reachable_again() {
 
 /// Returns the number of connections between members that are lost in a 40 s run with `writes` and
 /// `fault`.
-fn lost_connections(name: &str, writes: &str, fault: &str) -> usize {
+fn count_lost_connections(name: &str, writes: &str, fault: &str) -> usize {
     let text = format!(
         "title = \"{name}\"\nprofile = \"ssd_lan\"\nduration = \"40s\"\nsettle = \"20s\"\n\
          [cluster]\nnode = \"store\"\nhosts = 4\n\
@@ -86,10 +86,10 @@ fn lost_connections(name: &str, writes: &str, fault: &str) -> usize {
          [[workload]]\nkind = \"kv_write\"\ncount = 1000000\nwithin = \"30s\"\n{writes}\n{fault}\n\
          [check]\nalways = [\"election_safety\", \"acked_durable\"]\neventually = [\"converged\"]\n"
     );
-    let path = scratch(name).join(format!("{name}.toml"));
+    let path = scratch_dir(name).join(format!("{name}.toml"));
     fs::write(&path, text).expect("a scenario can be written");
     let path = path.display().to_string();
-    let output = wavetank(&["run", &path, "--seed", "1", "--trace", "full"]);
+    let output = run_wavetank(&["run", &path, "--seed", "1", "--trace", "full"]);
     let stdout = String::from_utf8(output.stdout).expect("UTF-8");
     assert!(output.status.success(), "{}", &stdout[..stdout.len().min(4_000)]);
     stdout.lines().filter(|line| line.contains("lost its connection to")).count()
@@ -102,9 +102,9 @@ fn quiet_slow_and_paused_members_keep_their_connections() {
     let fault = |kind: &str| {
         format!("[[fault]]\non = \"follower\"\nwhen = \"2s\"\nlasts = \"30s\"\nkind = {kind}")
     };
-    assert_eq!(lost_connections("quiet", few, ""), 0);
+    assert_eq!(count_lost_connections("quiet", few, ""), 0);
     assert_eq!(
-        lost_connections(
+        count_lost_connections(
             "slow",
             many,
             &fault("\"link_slow\"\nadds = \"1s\"\nbandwidth = \"1MB/s\"")
@@ -113,5 +113,5 @@ fn quiet_slow_and_paused_members_keep_their_connections() {
     );
     // The paused member's window fills once. After that, the leader sends it little more than
     // heartbeats.
-    assert!(lost_connections("paused", many, &fault("\"pause\"")) <= 1);
+    assert!(count_lost_connections("paused", many, &fault("\"pause\"")) <= 1);
 }

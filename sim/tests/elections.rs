@@ -5,16 +5,16 @@
 //!
 //! Sources: Ongaro's dissertation, sections 9.2 to 9.5; the Raft paper, section 9.3.
 
-use crate::program::{json, scratch, wavetank};
+use crate::program::{run_json, run_wavetank, scratch_dir};
 
 /// Runs a sweep and returns the value of `metric` for each seed, in seed order.
-fn sweep(scenario: &str, seeds: u64, sets: &[&str], metric: &str) -> Vec<f64> {
+fn sweep_metric_values(scenario: &str, seeds: u64, sets: &[&str], metric: &str) -> Vec<f64> {
     let name = sets.iter().flat_map(|set| set.split('=').next_back()).collect::<Vec<_>>().join("-");
-    let out = scratch(&format!("elections-{scenario}-{name}-{metric}"));
+    let out = scratch_dir(&format!("elections-{scenario}-{name}-{metric}"));
     let sets: String = sets.iter().map(|set| format!(" --set {set}")).collect();
     let line =
         format!("sweep {scenario} --seeds 0..{seeds} --jobs 2 --out {}{sets}", out.display());
-    let mut lines = json(&line);
+    let mut lines = run_json(&line);
     let summary = lines.pop().expect("a summary");
     assert_eq!(summary["summary"]["failed"], 0, "{summary}");
     lines.iter().map(|l| l["measures"][metric].as_f64().expect("a leader was elected")).collect()
@@ -28,7 +28,7 @@ fn mean(all: &[f64]) -> f64 {
     all.iter().sum::<f64>() / all.len() as f64
 }
 
-fn assert_near(label: &str, simulated: f64, published: f64, tolerance: f64) {
+fn assert_near_published(label: &str, simulated: f64, published: f64, tolerance: f64) {
     let deviation = (simulated / published - 1.0).abs();
     assert!(
         deviation <= tolerance,
@@ -72,7 +72,7 @@ fn split_vote_rate_matches_the_closed_form() {
         let latency = format!("profile.link_latency.value={latency}..{latency}");
         let sets =
             [latency.as_str(), "cluster.config.election_timeout=1s..2s", "workload.0.lasts=3s"];
-        let all = sweep("cold_start_elects", 800, &sets, "elections_split");
+        let all = sweep_metric_values("cold_start_elects", 800, &sets, "elections_split");
         let seeds = all.len() as f64;
         let probability = split_vote_probability(5, 4, l);
         let split_seeds = all.iter().filter(|terms| **terms > 0.0).count() as f64;
@@ -88,11 +88,16 @@ fn split_vote_rate_matches_the_closed_form() {
 
 #[test]
 fn four_of_five_servers_with_equal_logs_match_availsim() {
-    let mut all = sweep("cold_start_elects", 1500, &[], "election_won");
-    assert_near("mean", mean(&all), 469.0, 0.03);
+    let mut all = sweep_metric_values("cold_start_elects", 1500, &[], "election_won");
+    assert_near_published("mean", mean(&all), 469.0, 0.03);
     all.sort_by(f64::total_cmp);
     for (fraction, published) in [(0.1, 379.0), (0.5, 423.0), (0.9, 562.0), (0.95, 814.0)] {
-        assert_near(&format!("p{}", fraction * 100.0), quantile(&all, fraction), published, 0.08);
+        assert_near_published(
+            &format!("p{}", fraction * 100.0),
+            quantile(&all, fraction),
+            published,
+            0.08,
+        );
     }
 }
 
@@ -102,10 +107,11 @@ fn wide_timeout_ranges_match_figure_16() {
         [("100ms..200ms", [85.0, 120.0, 166.0]), ("150ms..300ms", [125.0, 171.0, 244.0])]
     {
         let set = format!("cluster.config.election_timeout={range}");
-        let mut all = sweep("leader_crash_elects", 500, &[set.as_str()], "election_heard");
+        let mut all =
+            sweep_metric_values("leader_crash_elects", 500, &[set.as_str()], "election_heard");
         all.sort_by(f64::total_cmp);
         for (fraction, published) in [0.1, 0.5, 0.9].into_iter().zip(published) {
-            assert_near(
+            assert_near_published(
                 &format!("{range} p{}", fraction * 100.0),
                 quantile(&all, fraction),
                 published,
@@ -122,7 +128,7 @@ fn rejected_vote_request_costs_less_if_it_does_not_reset_the_timer() {
     let mean_election_time = |restarts: &str| {
         let restarts = format!("cluster.config.timer_restarts={restarts}");
         let sets = ["cluster.config.logs=different", restarts.as_str()];
-        mean(&sweep("cold_start_elects", 300, &sets, "election_won"))
+        mean(&sweep_metric_values("cold_start_elects", 300, &sets, "election_won"))
     };
     let library = mean_election_time("new_term");
     let paper = mean_election_time("vote_granted");
@@ -131,12 +137,12 @@ fn rejected_vote_request_costs_less_if_it_does_not_reset_the_timer() {
 
 /// Returns three times of the last election, in microseconds: when the first vote request reached
 /// another node, when the candidate's own vote counted, and when it became leader.
-fn last_election(seed: u64, request: &str) -> [u64; 3] {
+fn last_election_times_us(seed: u64, request: &str) -> [u64; 3] {
     let line = format!(
         "run leader_crash_elects --seed {seed} --trace full --no-cure --set \
          cluster.config.vote_request={request} --set cluster.config.logs=same"
     );
-    let output = wavetank(&line.split_whitespace().collect::<Vec<_>>());
+    let output = run_wavetank(&line.split_whitespace().collect::<Vec<_>>());
     let text = String::from_utf8(output.stdout).expect("UTF-8");
     // `    0.412 003  raft  n2 leader   . L . . .   term 3, last index 2`
     let lines: Vec<(u64, Vec<&str>)> = text
@@ -176,12 +182,12 @@ fn last_election(seed: u64, request: &str) -> [u64; 3] {
 #[test]
 fn candidate_may_request_votes_before_its_own_is_durable_but_leads_only_after() {
     for seed in 0..8 {
-        let [requested, voted, elected] = last_election(seed, "at_once");
+        let [requested, voted, elected] = last_election_times_us(seed, "at_once");
         assert!(
             requested < voted && voted <= elected,
             "seed {seed}: {requested} {voted} {elected}"
         );
-        let [requested, voted, elected] = last_election(seed, "durable");
+        let [requested, voted, elected] = last_election_times_us(seed, "durable");
         assert!(
             voted <= requested && requested < elected,
             "seed {seed}: {requested} {voted} {elected}"

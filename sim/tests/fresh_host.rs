@@ -7,14 +7,14 @@
 //! the log) verify that the states are equal. These tests ensure that the run exercises both
 //! checks.
 
-use crate::program::{run, wavetank};
+use crate::program::{run_scenario, run_wavetank};
 
-const SCENARIO: &str = "sim/tests/fresh_host.toml";
+const SCENARIO_PATH: &str = "sim/tests/fresh_host.toml";
 
 #[test]
 fn fresh_host_installs_a_snapshot_and_reaches_the_same_state() {
     for seed in 0..5 {
-        let run = run(&format!("{SCENARIO} --seed {seed}"));
+        let run = run_scenario(&format!("{SCENARIO_PATH} --seed {seed}"));
         assert_eq!(run["verdict"], "pass", "seed {seed}: {}", run["violations"]);
         assert!(run["measures"]["snapshots_installed"].as_f64() >= Some(1.0), "seed {seed}: {run}");
         assert_eq!(run["faults"][0]["fired"], 1, "seed {seed}");
@@ -24,7 +24,7 @@ fn fresh_host_installs_a_snapshot_and_reaches_the_same_state() {
 /// Returns the Raft events of host `n5`, in order.
 fn raft_events_of_n5(seed: u64) -> Vec<String> {
     let seed = seed.to_string();
-    let output = wavetank(&["run", SCENARIO, "--seed", &seed, "--trace", "full"]);
+    let output = run_wavetank(&["run", SCENARIO_PATH, "--seed", &seed, "--trace", "full"]);
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8(output.stdout).expect("UTF-8");
     // The trace follows the rerun command that ends every report.

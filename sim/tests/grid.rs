@@ -8,11 +8,11 @@ use crate::program;
 
 /// Has memory for a tenth of the workload's pages, which forces checkpoints, page replacement and
 /// throttling.
-const SMALL: &str =
+const LOW_MEMORY_RUN_ARGS: &str =
     "stream_500x8_index_before --set rows=200000 --set pages=800 --set checkpoint_buffer=4MiB";
 
 /// Returns the result of a run without its digest, which depends on the row contents.
-fn result(run: &Value) -> [&Value; 4] {
+fn result_without_digest(run: &Value) -> [&Value; 4] {
     ["verdict", "measures", "events", "polls"].map(|key| &run[key])
 }
 
@@ -20,7 +20,9 @@ fn result(run: &Value) -> [&Value; 4] {
 /// zeros.
 #[test]
 fn real_row_contents_change_no_metric() {
-    let run = |contents: &str| program::run(&format!("{SMALL} --set contents={contents}"));
+    let run = |contents: &str| {
+        program::run_scenario(&format!("{LOW_MEMORY_RUN_ARGS} --set contents={contents}"))
+    };
     let derived = run("derived");
     let written = run("written");
     assert_eq!(derived["verdict"], "pass", "{derived}");
@@ -28,12 +30,12 @@ fn real_row_contents_change_no_metric() {
     for metric in ["checkpoints_min", "page_replacements", "throttlings"] {
         assert!(derived["measures"][metric].as_f64() > Some(0.0), "{metric}: {derived}");
     }
-    assert_eq!(result(&derived), result(&written));
+    assert_eq!(result_without_digest(&derived), result_without_digest(&written));
 }
 
 #[test]
 fn too_small_disk_is_reported() {
-    let run = program::run("sim/tests/grid.toml --set disk_capacity=400MiB");
+    let run = program::run_scenario("sim/tests/grid.toml --set disk_capacity=400MiB");
     assert_eq!((&run["verdict"], &run["class"]), (&"fail".into(), &"liveness".into()), "{run}");
     let text = run["violations"][0]["text"].as_str().expect("a text");
     assert!(
@@ -46,10 +48,10 @@ fn too_small_disk_is_reported() {
 /// blocked on its disk cannot be read in one attempt, and is reported as unreadable.
 #[test]
 fn too_small_disk_loses_no_rows() {
-    let trace_path = program::scratch("grid_full").join("trace.txt");
+    let trace_path = program::scratch_dir("grid_full").join("trace.txt");
     let sets = "--set retries=1 --set retry_timeout=3s --set disk_capacity=400MiB";
     let line = format!("sim/tests/grid.toml {sets} --keep-trace {}", trace_path.display());
-    assert_eq!(program::run(&line)["class"], "liveness");
+    assert_eq!(program::run_scenario(&line)["class"], "liveness");
     let trace = std::fs::read_to_string(&trace_path).expect("a trace");
     let count = |text: &str| trace.lines().filter(|line| line.contains(text)).count();
     let read = count(" missing, ");
@@ -69,9 +71,9 @@ fn too_small_disk_loses_no_rows() {
 /// back.
 #[test]
 fn acknowledged_rows_survive_crashes_and_full_disks() {
-    let out = program::scratch("grid_troubled");
+    let out = program::scratch_dir("grid_troubled");
     let line = format!("sweep sim/tests/grid_troubled.toml --seeds 0..10 --out {}", out.display());
-    let runs = program::json(&line);
+    let runs = program::run_json(&line);
     let seeds: Vec<&Value> = runs.iter().filter(|o| o["seed"].is_u64()).collect();
     assert!(seeds.iter().all(|o| o["verdict"] == "pass"), "{seeds:?}");
     let fired = |kind: &str| {
@@ -87,7 +89,7 @@ fn invalid_settings_are_rejected() {
         ("page=0", "`0` is out of range; allowed: 1 to 25000"),
         ("replicas=7", "replicas = 7 exceeds the number of hosts (5)"),
     ] {
-        let output = program::wavetank(&["run", "stream_500x8_index_before", "--set", set]);
+        let output = program::run_wavetank(&["run", "stream_500x8_index_before", "--set", set]);
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(65), "{stderr}");
         assert!(stderr.contains(expected), "{stderr}");
@@ -98,7 +100,7 @@ fn invalid_settings_are_rejected() {
 /// start.
 #[test]
 fn insufficient_memory_is_reported() {
-    let output = program::wavetank(&["run", "sim/tests/grid.toml", "--set", "pages=10000000"]);
+    let output = program::run_wavetank(&["run", "sim/tests/grid.toml", "--set", "pages=10000000"]);
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(2), "{stdout}");
     assert!(

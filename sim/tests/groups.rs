@@ -16,41 +16,42 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Chunks, Host, Members};
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
+use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
 use kernel::registry::{CheckDefinition, Claim, Registry, node};
 use kernel::run::{Options, leak, run};
 use raft_driver::event::RaftEvent;
-use raft_driver::{Config, Image, Raft, StateMachine};
+use raft_driver::{Config, Raft, SnapshotImage, StateMachine};
 
 use crate::bystander;
 
-const GROUPS: [u32; 4] = [1, 2, 3, 7];
+const GROUP_IDS: [u32; 4] = [1, 2, 3, 7];
 /// The number of entries that each group must apply.
-const TARGET_ENTRIES: u64 = 350;
-const SEEDS: u64 = 8;
+const ENTRIES_PER_GROUP: u64 = 350;
+const SEED_COUNT: u64 = 8;
 
 /// A group's state machine: a checksum that depends on all its entries and their order.
-struct Checksum {
+struct ChecksumStateMachine {
     group: u32,
     value: u64,
-    /// The number of entries applied. Shared with the proposer, which stops at `TARGET_ENTRIES`.
-    entries: Arc<AtomicU64>,
+    /// The number of entries applied. Shared with the proposer, which stops at `ENTRIES_PER_GROUP`.
+    applied_count: Arc<AtomicU64>,
 }
 
-impl StateMachine for Checksum {
+impl StateMachine for ChecksumStateMachine {
     fn apply(&mut self, index: u64, _: u64, _: &Bytes, data: &Bytes) -> Bytes {
         let is_own_group = data.iter().all(|b| u32::from(*b) == self.group);
         assert!(is_own_group, "group {} received an entry of another group", self.group);
         self.value = self.value.wrapping_mul(31).wrapping_add(index + data.len() as u64);
-        self.entries.fetch_add(u64::from(!data.is_empty()), Ordering::Relaxed);
+        self.applied_count.fetch_add(u64::from(!data.is_empty()), Ordering::Relaxed);
         Bytes::new()
     }
 
-    fn snapshot(&self) -> Image {
-        let mut image = Image::new();
-        for part in [u64::from(self.group), self.value, self.entries.load(Ordering::Relaxed)] {
+    fn snapshot(&self) -> SnapshotImage {
+        let mut image = SnapshotImage::new();
+        for part in [u64::from(self.group), self.value, self.applied_count.load(Ordering::Relaxed)]
+        {
             image.push(part.to_le_bytes().to_vec().into());
         }
         image
@@ -67,7 +68,7 @@ impl StateMachine for Checksum {
         };
         assert_eq!(group, u64::from(self.group), "the snapshot belongs to another group");
         self.value = value;
-        self.entries.store(entries, Ordering::Relaxed);
+        self.applied_count.store(entries, Ordering::Relaxed);
         Ok(())
     }
 
@@ -81,11 +82,11 @@ impl StateMachine for Checksum {
 }
 
 async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()> {
-    let counts: BTreeMap<u32, Arc<AtomicU64>> = GROUPS.map(|g| (g, Arc::default())).into();
+    let counts: BTreeMap<u32, Arc<AtomicU64>> = GROUP_IDS.map(|g| (g, Arc::default())).into();
     let new_state_machine = |group| -> Box<dyn StateMachine> {
-        Box::new(Checksum { group, value: 0, entries: counts[&group].clone() })
+        Box::new(ChecksumStateMachine { group, value: 0, applied_count: counts[&group].clone() })
     };
-    let raft = raft_driver::start(&host, &config, &members, &GROUPS, new_state_machine).await?;
+    let raft = raft_driver::start(&host, &config, &members, &GROUP_IDS, new_state_machine).await?;
     for (group, entries) in &counts {
         let lead =
             propose_while_leader(host.clone(), raft.clone(), *group, members.me, entries.clone());
@@ -94,7 +95,7 @@ async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()
     raft.ended().await
 }
 
-/// Proposes entries to `group` whenever this host leads it, until `TARGET_ENTRIES` are applied.
+/// Proposes entries to `group` whenever this host leads it, until `ENTRIES_PER_GROUP` are applied.
 async fn propose_while_leader(
     host: Host,
     raft: Raft,
@@ -102,7 +103,7 @@ async fn propose_while_leader(
     me: u64,
     entries: Arc<AtomicU64>,
 ) {
-    while entries.load(Ordering::Relaxed) < TARGET_ENTRIES {
+    while entries.load(Ordering::Relaxed) < ENTRIES_PER_GROUP {
         host.clock().sleep(Duration::from_millis(8)).await;
         if raft.leader(group) != me {
             continue;
@@ -116,43 +117,51 @@ async fn propose_while_leader(
 
 /// Records what a run exercised, so that the test can tell that it was not vacuous.
 #[derive(Default)]
-struct Coverage {
-    applied: BTreeMap<u32, u64>,
-    leaders: BTreeSet<usize>,
-    installed: BTreeSet<u32>,
+struct CoverageCheck {
+    last_applied_by_group: BTreeMap<u32, u64>,
+    leader_hosts: BTreeSet<usize>,
+    groups_with_install: BTreeSet<u32>,
     /// For each (host, WAL segment), the groups that acknowledged an entry stored in that segment.
-    segments: BTreeMap<(usize, u64), BTreeSet<u32>>,
+    groups_by_segment: BTreeMap<(usize, u64), BTreeSet<u32>>,
 }
 
-impl Check for Coverage {
-    fn observe(&mut self, event: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+impl Check for CoverageCheck {
+    fn observe(&mut self, event: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match event.get() {
             Some(RaftEvent::Applied { group, last, .. }) => {
-                let max_applied = self.applied.entry(*group).or_default();
+                let max_applied = self.last_applied_by_group.entry(*group).or_default();
                 *max_applied = (*last).max(*max_applied);
             }
             Some(RaftEvent::Leader { .. }) => {
-                self.leaders.insert(event.host);
+                self.leader_hosts.insert(event.host);
             }
             Some(RaftEvent::SnapshotInstalled { group, .. }) => {
-                self.installed.insert(*group);
+                self.groups_with_install.insert(*group);
             }
             Some(RaftEvent::AppendAcked { group, wal_segment, .. }) => {
-                self.segments.entry((event.host, *wal_segment)).or_default().insert(*group);
+                self.groups_by_segment
+                    .entry((event.host, *wal_segment))
+                    .or_default()
+                    .insert(*group);
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let count = |name, value| Measure { name, value, unit: Unit::Count };
-        let min_applied = GROUPS.iter().map(|g| self.applied.get(g).copied().unwrap_or(0)).min();
-        let shared = self.segments.values().filter(|groups| groups.len() == GROUPS.len()).count();
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        let count = |name, value| Measure { name, value, unit: MetricUnit::Count };
+        let min_applied =
+            GROUP_IDS.iter().map(|g| self.last_applied_by_group.get(g).copied().unwrap_or(0)).min();
+        let shared = self
+            .groups_by_segment
+            .values()
+            .filter(|groups| groups.len() == GROUP_IDS.len())
+            .count();
         vec![
             count("applied_by_every_group", min_applied.unwrap_or(0)),
-            count("hosts_that_led", self.leaders.len() as u64),
-            count("groups_that_installed", self.installed.len() as u64),
+            count("hosts_that_led", self.leader_hosts.len() as u64),
+            count("groups_that_installed", self.groups_with_install.len() as u64),
             count("segments_of_all_groups", shared as u64),
         ]
     }
@@ -163,46 +172,49 @@ fn registry() -> Registry {
         word: "seen",
         about: "Measures what the run exercised.",
         claim: Claim::Measures,
-        make: |_| Ok(Box::new(Coverage::default())),
+        make: |_| Ok(Box::new(CoverageCheck::default())),
     };
-    let mut checks = checks::words();
+    let mut checks = checks::definitions();
     checks.push(coverage);
     Registry {
         nodes: vec![node(
             "groups",
             "Four groups.",
             raft_driver::PLANTS,
-            store::EVENTS,
+            store::EVENT_NAMES,
             Config::validate,
             run_node,
         )],
-        workloads: vec![bystander::registry_entry()],
+        workloads: vec![bystander::bystander_definition()],
         faults: faults::words(),
         checks,
         ..Registry::default()
     }
 }
 
-fn count(outcome: &Outcome, name: &str) -> u64 {
+fn metric_count(outcome: &Outcome, name: &str) -> u64 {
     outcome.measure(name).unwrap_or_else(|| panic!("no metric {name}")).value
 }
 
 #[test]
 fn groups_sharing_a_log_stay_isolated_and_converge() {
     let registry = leak(registry());
-    let scenario = Library::find(registry).load("sim/tests/groups.toml", &[]);
+    let scenario = Library::discover(registry).load("sim/tests/groups.toml", &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")));
     let mut installed = 0;
     let mut reached = BTreeMap::<String, u64>::new();
-    for seed in 0..SEEDS {
+    for seed in 0..SEED_COUNT {
         let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
-        assert!(count(&outcome, "applied_by_every_group") >= TARGET_ENTRIES, "seed {seed}");
-        assert!(count(&outcome, "hosts_that_led") >= 2, "seed {seed}");
-        assert!(count(&outcome, "segments_of_all_groups") >= 5, "seed {seed}");
+        assert!(
+            metric_count(&outcome, "applied_by_every_group") >= ENTRIES_PER_GROUP,
+            "seed {seed}"
+        );
+        assert!(metric_count(&outcome, "hosts_that_led") >= 2, "seed {seed}");
+        assert!(metric_count(&outcome, "segments_of_all_groups") >= 5, "seed {seed}");
 
         assert!(outcome.fired.len() >= 3, "seed {seed}: {:?}", outcome.fired);
-        installed = count(&outcome, "groups_that_installed").max(installed);
+        installed = metric_count(&outcome, "groups_that_installed").max(installed);
         for (name, times) in &outcome.sometimes {
             *reached.entry(name.clone()).or_default() += times;
         }
@@ -211,7 +223,11 @@ fn groups_sharing_a_log_stay_isolated_and_converge() {
         assert_eq!(again.digest, outcome.digest, "seed {seed}");
         assert_ne!(again.canary, outcome.canary, "the perturbation should change the hash keys");
     }
-    assert_eq!(installed, GROUPS.len() as u64, "every group should install a snapshot from a peer");
+    assert_eq!(
+        installed,
+        GROUP_IDS.len() as u64,
+        "every group should install a snapshot from a peer"
+    );
     assert!(reached.values().all(|times| *times > 0), "{reached:?}");
 }
 
@@ -220,7 +236,7 @@ fn groups_sharing_a_log_stay_isolated_and_converge() {
 #[test]
 fn injected_bug_is_caught_with_several_groups() {
     let registry = leak(registry());
-    let scenario = Library::find(registry).load("sim/tests/groups.toml", &[]);
+    let scenario = Library::discover(registry).load("sim/tests/groups.toml", &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")));
     let plants = vec!["ack_before_fsync".to_string()];
     let outcome = run(&scenario, registry, &Options { plants, ..Options::seed(0) }).unwrap();

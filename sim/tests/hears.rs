@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use kernel::check::{Check, Conclusion, Excused, Fact, Finding, LivenessStatus, Measure, View};
+use kernel::check::{
+    Check, CheckView, Conclusion, ExcusedViolations, Finding, LivenessStatus, Measure,
+    ObservedEvent,
+};
 use kernel::library::Library;
 use kernel::outcome::Outcome;
 use kernel::registry::{CheckDefinition, MakeCheck, Registry};
@@ -12,30 +15,30 @@ use kernel::run::{Options, leak, run};
 use crate::tank;
 
 /// Wraps a check so that it receives every event.
-struct Unfiltered(Box<dyn Check>);
+struct UnfilteredCheck(Box<dyn Check>);
 
-impl Check for Unfiltered {
-    fn observe(&mut self, event: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+impl Check for UnfilteredCheck {
+    fn observe(&mut self, event: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         self.0.observe(event, view)
     }
 
-    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
         self.0.conclude(view)
     }
 
-    fn standing(&self, view: &View<'_>) -> LivenessStatus {
+    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
         self.0.standing(view)
     }
 
-    fn is_back(&self, view: &View<'_>) -> Option<bool> {
+    fn is_back(&self, view: &CheckView<'_>) -> Option<bool> {
         self.0.is_back(view)
     }
 
-    fn excused(&self) -> Option<Excused> {
+    fn excused(&self) -> Option<ExcusedViolations> {
         self.0.excused()
     }
 
-    fn evidence(&self, view: &View<'_>) -> kernel::evidence::Evidence {
+    fn evidence(&self, view: &CheckView<'_>) -> kernel::evidence::CheckEvidence {
         self.0.evidence(view)
     }
 
@@ -47,14 +50,14 @@ impl Check for Unfiltered {
         self.0.reads_back()
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         self.0.measures(view)
     }
 }
 
-fn make_unfiltered<const N: usize>(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let check = (checks::words()[N].make)(argument)?;
-    Ok(Box::new(Unfiltered(check)))
+fn make_unfiltered_check<const N: usize>(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+    let check = (checks::definitions()[N].make)(argument)?;
+    Ok(Box::new(UnfilteredCheck(check)))
 }
 
 /// Generates one constructor per check. A constructor is a plain function pointer, so the indices
@@ -62,39 +65,39 @@ fn make_unfiltered<const N: usize>(argument: Option<&str>) -> Result<Box<dyn Che
 macro_rules! unfiltered_constructors {
     ($($tens:literal)*) => {
         [$(
-            make_unfiltered::<{ 10 * $tens }>, make_unfiltered::<{ 10 * $tens + 1 }>,
-            make_unfiltered::<{ 10 * $tens + 2 }>, make_unfiltered::<{ 10 * $tens + 3 }>,
-            make_unfiltered::<{ 10 * $tens + 4 }>, make_unfiltered::<{ 10 * $tens + 5 }>,
-            make_unfiltered::<{ 10 * $tens + 6 }>, make_unfiltered::<{ 10 * $tens + 7 }>,
-            make_unfiltered::<{ 10 * $tens + 8 }>, make_unfiltered::<{ 10 * $tens + 9 }>,
+            make_unfiltered_check::<{ 10 * $tens }>, make_unfiltered_check::<{ 10 * $tens + 1 }>,
+            make_unfiltered_check::<{ 10 * $tens + 2 }>, make_unfiltered_check::<{ 10 * $tens + 3 }>,
+            make_unfiltered_check::<{ 10 * $tens + 4 }>, make_unfiltered_check::<{ 10 * $tens + 5 }>,
+            make_unfiltered_check::<{ 10 * $tens + 6 }>, make_unfiltered_check::<{ 10 * $tens + 7 }>,
+            make_unfiltered_check::<{ 10 * $tens + 8 }>, make_unfiltered_check::<{ 10 * $tens + 9 }>,
         )*]
     };
 }
 
 const UNFILTERED_CONSTRUCTORS: [MakeCheck; 90] = unfiltered_constructors![0 1 2 3 4 5 6 7 8];
 
-fn registry() -> Registry {
-    let entries = checks::words();
+fn unfiltered_registry() -> Registry {
+    let entries = checks::definitions();
     assert!(entries.len() <= UNFILTERED_CONSTRUCTORS.len());
     let unfiltered =
         |(entry, make): (CheckDefinition, &MakeCheck)| CheckDefinition { make: *make, ..entry };
     Registry {
         checks: entries.into_iter().zip(&UNFILTERED_CONSTRUCTORS).map(unfiltered).collect(),
-        ..tank::registry()
+        ..tank::builtin_registry()
     }
 }
 
-fn summarize(outcome: &Outcome) -> String {
+fn format_outcome(outcome: &Outcome) -> String {
     let Outcome { verdict, digest, violations, undecided, sometimes, measures, .. } = outcome;
     format!("{verdict:?} {digest} {violations:?} {undecided:?} {sometimes:?} {measures:?}")
 }
 
 #[test]
 fn unsubscribed_events_do_not_affect_any_check() {
-    let filtered = leak(tank::registry());
-    let unfiltered = leak(registry());
+    let filtered = leak(tank::builtin_registry());
+    let unfiltered = leak(unfiltered_registry());
     let load = |registry: &'static Registry, name: &str| {
-        let found = Library::find(registry).load(name, &[]);
+        let found = Library::discover(registry).load(name, &[]);
         Arc::new(found.unwrap_or_else(|problems| panic!("{name}: {problems:?}")))
     };
     let mut failed = 0;
@@ -132,8 +135,8 @@ fn unsubscribed_events_do_not_affect_any_check() {
                 let without_filter =
                     run(&without_filter, unfiltered, &options()).expect("the scenario runs");
                 assert_eq!(
-                    summarize(&with_filter),
-                    summarize(&without_filter),
+                    format_outcome(&with_filter),
+                    format_outcome(&without_filter),
                     "{name}, seed {seed}, {bug}"
                 );
                 failed += u64::from(!with_filter.violations.is_empty());

@@ -9,11 +9,11 @@ use std::process::{Child, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::program::{command, json_lines, scratch};
+use crate::program::{parse_json_lines, scratch_dir, wavetank_command};
 
 /// Returns a history in the format of `run --keep-history`: a write of 1, then a read that returns
 /// `read_value`.
-fn edn(read_value: &str) -> String {
+fn edn_history(read_value: &str) -> String {
     let events = [
         ("invoke", "write", "1"),
         ("ok", "write", "1"),
@@ -27,9 +27,9 @@ fn edn(read_value: &str) -> String {
     nemesis + &events.into_iter().enumerate().map(line).collect::<String>()
 }
 
-const LOG: &str =
+const JEPSEN_LOG_HISTORY: &str =
     "INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t0\n";
-const JSONL: &str = "{\"id\": \"own\", \"model\": \"set\", \"ops\": []}\n";
+const JSONL_HISTORY: &str = "{\"id\": \"own\", \"model\": \"set\", \"ops\": []}\n";
 
 /// Encodes a short text as gzip, in one stored (uncompressed) block.
 fn gzip(text: &str) -> Vec<u8> {
@@ -43,7 +43,7 @@ fn gzip(text: &str) -> Vec<u8> {
 
 fn spawn_judge(dir: &Path, line: &str) -> Child {
     let arguments: Vec<&str> = ["judge"].into_iter().chain(line.split(' ')).collect();
-    let mut judge = command(dir, &arguments);
+    let mut judge = wavetank_command(dir, &arguments);
     judge.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     judge.spawn().expect("`judge` starts")
 }
@@ -62,12 +62,13 @@ fn wait_for_exit(mut child: Child) -> Output {
 
 #[test]
 fn format_is_detected_from_file_content() {
-    let dir = scratch("histories-content");
-    fs::write(dir.join("a"), gzip(&format!("\u{feff}{}", edn("1").replace('\n', "\r\n")))).unwrap();
-    fs::write(dir.join("b.edn"), LOG).unwrap();
-    fs::write(dir.join("c.log"), gzip(JSONL)).unwrap();
+    let dir = scratch_dir("histories-content");
+    fs::write(dir.join("a"), gzip(&format!("\u{feff}{}", edn_history("1").replace('\n', "\r\n"))))
+        .unwrap();
+    fs::write(dir.join("b.edn"), JEPSEN_LOG_HISTORY).unwrap();
+    fs::write(dir.join("c.log"), gzip(JSONL_HISTORY)).unwrap();
     let output = wait_for_exit(spawn_judge(&dir, "a b.edn c.log --format json"));
-    let lines = json_lines(&output.stdout);
+    let lines = parse_json_lines(&output.stdout);
     let verdicts: Vec<_> = lines.iter().map(|line| &line["verdict"]).collect();
     assert_eq!(verdicts, ["linearizable", "violated", "unknown"], "{output:?}");
     assert_eq!(output.status.code(), Some(1));
@@ -76,8 +77,8 @@ fn format_is_detected_from_file_content() {
 
 #[test]
 fn violation_is_reported_with_its_prefix_and_a_diagram() {
-    let dir = scratch("histories-picture");
-    fs::write(dir.join("stale"), edn("nil")).unwrap();
+    let dir = scratch_dir("histories-picture");
+    fs::write(dir.join("stale"), edn_history("nil")).unwrap();
     let output = wait_for_exit(spawn_judge(&dir, "stale"));
     let stdout = String::from_utf8(output.stdout).unwrap();
     for part in [
@@ -93,15 +94,15 @@ fn violation_is_reported_with_its_prefix_and_a_diagram() {
 
 #[test]
 fn truncated_file_is_rejected_without_affecting_other_files() {
-    let dir = scratch("histories-cut");
-    let good = edn("1");
+    let dir = scratch_dir("histories-cut");
+    let good = edn_history("1");
     fs::write(dir.join("good"), &good).unwrap();
     fs::write(dir.join("cut"), &good[..good.len() - 5]).unwrap();
     fs::write(dir.join("cut.gz"), &gzip(&good)[..100]).unwrap();
     for name in ["cut", "cut.gz"] {
         let output = wait_for_exit(spawn_judge(&dir, &format!("{name} good --format json")));
         assert_eq!(
-            (output.status.code(), json_lines(&output.stdout).len()),
+            (output.status.code(), parse_json_lines(&output.stdout).len()),
             (Some(65), 1),
             "{output:?}"
         );
@@ -112,8 +113,8 @@ fn truncated_file_is_rejected_without_affecting_other_files() {
 
 #[test]
 fn watch_waits_for_a_partial_line_and_exits_at_the_violation() {
-    let dir = scratch("histories-watch");
-    let stale = edn("2");
+    let dir = scratch_dir("histories-watch");
+    let stale = edn_history("2");
     let (head, rest) = stale.as_bytes().split_at(stale.len() - 5);
     let mut file = File::create(dir.join("growing")).unwrap();
     file.write_all(head).unwrap();
@@ -126,11 +127,11 @@ fn watch_waits_for_a_partial_line_and_exits_at_the_violation() {
 
 #[test]
 fn watch_on_stdin_exits_at_eof_or_at_a_violation() {
-    let dir = scratch("histories-stdin");
+    let dir = scratch_dir("histories-stdin");
     for (read_value, code) in [("1", 0), ("2", 1)] {
         let mut child = spawn_judge(&dir, "- --watch");
         let mut input = child.stdin.take().unwrap();
-        input.write_all(edn(read_value).as_bytes()).unwrap();
+        input.write_all(edn_history(read_value).as_bytes()).unwrap();
         // Keep stdin open if a violation is expected, so that `judge` must exit before EOF.
         let open = (code == 1).then_some(input);
         assert_eq!(wait_for_exit(child).status.code(), Some(code));

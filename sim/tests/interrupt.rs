@@ -17,36 +17,36 @@ use std::time::{Duration, Instant};
 use kernel::digest::Digest;
 use serde_json::Value;
 
-use crate::program::{command, json_lines, root, scratch};
+use crate::program::{parse_json_lines, project_root, scratch_dir, wavetank_command};
 
-fn sweep(out: &Path, seeds: &str) -> Command {
+fn sweep_command(out: &Path, seeds: &str) -> Command {
     let out = out.display().to_string();
     let fixed = ["sweep", "swarm", "--jobs", "2", "--format", "json"];
-    command(root(), &[&fixed[..], &["--seeds", seeds, "--out", &out]].concat())
+    wavetank_command(project_root(), &[&fixed[..], &["--seeds", seeds, "--out", &out]].concat())
 }
 
 /// Parses a sweep's output into the per-seed results and the summary.
-fn parse_output(output: &Output) -> (Vec<Value>, Value) {
-    let mut lines = json_lines(&output.stdout);
+fn parse_sweep_output(output: &Output) -> (Vec<Value>, Value) {
+    let mut lines = parse_json_lines(&output.stdout);
     let mut last = lines.pop().unwrap_or_else(|| panic!("nothing was printed: {output:?}"));
     (lines, last["summary"].take())
 }
 
-fn seeds(lines: &[Value]) -> Vec<u64> {
+fn seeds_of(lines: &[Value]) -> Vec<u64> {
     lines.iter().map(|line| line["seed"].as_u64().expect("a seed")).collect()
 }
 
-fn finished_count(out: &Path) -> usize {
+fn finished_seed_count(out: &Path) -> usize {
     fs::read_to_string(out.join("results.jsonl")).map_or(0, |text| text.lines().count())
 }
 
 /// Starts a sweep that would take hours, and sends it `signal` once some seeds have finished.
 fn interrupt_sweep(out: &Path, signal: &str) -> Output {
-    let mut sweep = sweep(out, "0..100000");
+    let mut sweep = sweep_command(out, "0..100000");
     let child =
         sweep.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the sweep starts");
     let started = Instant::now();
-    while finished_count(out) < 8 {
+    while finished_seed_count(out) < 8 {
         assert!(started.elapsed() < Duration::from_secs(60), "too few seeds finished within 60 s");
         sleep(Duration::from_millis(20));
     }
@@ -60,7 +60,7 @@ fn interrupt_sweep(out: &Path, signal: &str) -> Output {
 }
 
 /// Replaces the first result in `out` with one that no run could produce. Returns its seed.
-fn forge(out: &Path) -> u64 {
+fn forge_first_result(out: &Path) -> u64 {
     let path = out.join("results.jsonl");
     let text = fs::read_to_string(&path).unwrap();
     let (first, rest) = text.split_once('\n').expect("a line");
@@ -78,33 +78,33 @@ fn forge(out: &Path) -> u64 {
 
 #[test]
 fn interrupted_sweep_reports_finished_seeds_and_resumes() {
-    let interrupted_dir = scratch("interrupt");
-    let reference_dir = scratch("interrupt-whole");
+    let interrupted_dir = scratch_dir("interrupt");
+    let reference_dir = scratch_dir("interrupt-whole");
     let output = interrupt_sweep(&interrupted_dir, "-INT");
     assert_eq!(output.status.code(), Some(130), "{output:?}");
-    let (before, summary) = parse_output(&output);
+    let (before, summary) = parse_sweep_output(&output);
     assert_eq!((&summary["exit"], &summary["seeds"]), (&130.into(), &before.len().into()));
     assert_eq!(summary["interrupted"], true);
     assert!(
-        before.len() >= 8 && before.len() == finished_count(&interrupted_dir),
+        before.len() >= 8 && before.len() == finished_seed_count(&interrupted_dir),
         "{}",
         before.len()
     );
-    let range = format!("0..{}", seeds(&before).last().unwrap() + 4);
+    let range = format!("0..{}", seeds_of(&before).last().unwrap() + 4);
 
-    let output = sweep(&interrupted_dir, &range).output().unwrap();
+    let output = sweep_command(&interrupted_dir, &range).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
         stderr.contains(&format!("{} of ", before.len())) && stderr.contains("already"),
         "{stderr}"
     );
-    let (after, summary) = parse_output(&output);
+    let (after, summary) = parse_sweep_output(&output);
     assert_eq!(summary["interrupted"], false);
     assert!(before.iter().all(|line| after.contains(line)));
 
-    let output = sweep(&reference_dir, &range).output().unwrap();
-    let (uninterrupted, _) = parse_output(&output);
+    let output = sweep_command(&reference_dir, &range).output().unwrap();
+    let (uninterrupted, _) = parse_sweep_output(&output);
     assert_eq!(after, uninterrupted);
     let bytes = |out: &Path| fs::read(out.join("results.jsonl")).unwrap();
     assert!(
@@ -112,52 +112,53 @@ fn interrupted_sweep_reports_finished_seeds_and_resumes() {
         "the resumed and uninterrupted sweeps stored different results"
     );
 
-    let forged = forge(&interrupted_dir);
-    let output = sweep(&interrupted_dir, &range).output().unwrap();
-    let (last, _) = parse_output(&output);
+    let forged = forge_first_result(&interrupted_dir);
+    let output = sweep_command(&interrupted_dir, &range).output().unwrap();
+    let (last, _) = parse_sweep_output(&output);
     let still_forged: Vec<u64> =
-        seeds(&last.into_iter().filter(|l| l["polls"] == 1).collect::<Vec<_>>());
+        seeds_of(&last.into_iter().filter(|l| l["polls"] == 1).collect::<Vec<_>>());
     assert_eq!(still_forged, [forged], "a finished seed was run again");
 }
 
 #[test]
 fn sigterm_interrupts_a_sweep() {
-    let out = scratch("interrupt-term");
+    let out = scratch_dir("interrupt-term");
     let output = interrupt_sweep(&out, "-TERM");
     assert_eq!(output.status.code(), Some(130), "{output:?}");
-    assert_eq!(parse_output(&output).0.len(), finished_count(&out));
+    assert_eq!(parse_sweep_output(&output).0.len(), finished_seed_count(&out));
 }
 
 #[test]
 fn sweep_that_exceeds_its_time_budget_fails() {
     let run_with_budget = |dir: &str, more: &[&str]| {
-        let mut command = sweep(&scratch(dir), "0..100000");
+        let mut command = sweep_command(&scratch_dir(dir), "0..100000");
         command.args(["--ci", "--set", "ci.seconds=1"]).args(more).output().unwrap()
     };
     let output = run_with_budget("interrupt-time", &[]);
     assert_eq!(output.status.code(), Some(8), "{output:?}");
-    let (lines, summary) = parse_output(&output);
+    let (lines, summary) = parse_sweep_output(&output);
     assert_eq!((&summary["exit"], &summary["seeds"]), (&8.into(), &lines.len().into()));
     assert_eq!((&summary["cut_short"], &summary["interrupted"]), (&true.into(), &false.into()));
 
     // The scenario's own `ci.seeds` have finished, so missing the rest of the requested range is
     // not a failure.
-    let summary = parse_output(&run_with_budget("interrupt-enough", &["--set", "ci.seeds=1"])).1;
+    let summary =
+        parse_sweep_output(&run_with_budget("interrupt-enough", &["--set", "ci.seeds=1"])).1;
     assert_eq!(summary["cut_short"], true);
     assert!(summary["exit"] != 8, "{summary}");
 }
 
 #[test]
 fn interrupted_tour_prints_only_a_notice() {
-    let dir = scratch("interrupt-tour");
+    let dir = scratch_dir("interrupt-tour");
     let scenarios = dir.join("sim/scenarios");
     fs::create_dir_all(&scenarios).unwrap();
     for name in ["snapshot_starves_heartbeat.toml", "snapshot_spares_heartbeat.toml"] {
-        let text = fs::read_to_string(root().join("sim/scenarios").join(name)).unwrap();
+        let text = fs::read_to_string(project_root().join("sim/scenarios").join(name)).unwrap();
         let long = text.replace("count = 500", "count = 10000000").replace("60s", "24h");
         fs::write(scenarios.join(name), long.replace("1MB", "1KB")).unwrap();
     }
-    let mut tour = command::<&str>(&dir, &[]);
+    let mut tour = wavetank_command::<&str>(&dir, &[]);
     let child =
         tour.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the tour starts");
     sleep(Duration::from_secs(1));
@@ -178,7 +179,10 @@ fn closed_stdout_pipe_is_not_an_error() {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);
         let arguments: Vec<&str> = line.split_whitespace().collect();
-        let output = command(root(), &arguments).stdout(writer).output().expect("the program runs");
+        let output = wavetank_command(project_root(), &arguments)
+            .stdout(writer)
+            .output()
+            .expect("the program runs");
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(0), "{line}: {stderr}");
         assert!(!stderr.contains("error"), "{line}: {stderr}");

@@ -12,33 +12,33 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Chunks, DigestWriter, Event, Host, Members};
-use kernel::check::{Check, Fact, Finding, Measure, Unit, View};
+use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
 use kernel::registry::{CheckDefinition, Claim, Registry, node};
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 use raft_driver::event::RaftEvent;
-use raft_driver::{Config, Image, Raft, StateMachine};
+use raft_driver::{Config, Raft, SnapshotImage, StateMachine};
 
 use crate::bystander;
 
-const GROUP: u32 = 1;
-const SEEDS: u64 = 6;
+const GROUP_ID: u32 = 1;
+const SEED_COUNT: u64 = 6;
 /// A leader's steps between two leadership transfers, and (below) its steps until it stops.
 const STEPS_PER_TRANSFER: u64 = 60;
 const STEPS_UNTIL_STOP: u64 = 200;
 /// The number of proposals made just before a stop.
-const FINAL_PROPOSALS: u64 = 5;
+const PROPOSALS_BEFORE_STOP: u64 = 5;
 
 /// The event that a node emits after a graceful stop.
 #[derive(Debug)]
-struct Stopped {
+struct GracefulStopEvent {
     /// The number of final proposals that succeeded.
-    ok: u64,
+    successful_proposals: u64,
 }
 
-impl Event for Stopped {
+impl Event for GracefulStopEvent {
     fn source(&self) -> &'static str {
         "test"
     }
@@ -46,10 +46,13 @@ impl Event for Stopped {
         "stopped"
     }
     fn text(&self) -> String {
-        format!("stopped, {} of {FINAL_PROPOSALS} proposals succeeded", self.ok)
+        format!(
+            "stopped, {} of {PROPOSALS_BEFORE_STOP} proposals succeeded",
+            self.successful_proposals
+        )
     }
     fn facts(&self, facts: &mut DigestWriter<'_>) {
-        facts.num(self.ok);
+        facts.num(self.successful_proposals);
     }
 }
 
@@ -61,8 +64,8 @@ impl StateMachine for EntryCounter {
         self.0 += 1;
         Bytes::new()
     }
-    fn snapshot(&self) -> Image {
-        let mut image = Image::new();
+    fn snapshot(&self) -> SnapshotImage {
+        let mut image = SnapshotImage::new();
         image.push(self.0.to_le_bytes().to_vec().into());
         image
     }
@@ -82,7 +85,7 @@ impl StateMachine for EntryCounter {
 async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()> {
     loop {
         let machine = |_| -> Box<dyn StateMachine> { Box::new(EntryCounter(0)) };
-        let raft = raft_driver::start(&host, &config, &members, &[GROUP], machine).await?;
+        let raft = raft_driver::start(&host, &config, &members, &[GROUP_ID], machine).await?;
         let load = generate_load(host.clone(), raft.clone(), members.clone());
         let load = host.thread("load").spawn("load", load);
         raft.ended().await?;
@@ -91,30 +94,30 @@ async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()
 }
 
 async fn generate_load(host: Host, raft: Raft, members: Members) {
-    let propose = || raft.propose(GROUP, b"", Bytes::from_static(&[7; 400]));
+    let propose = || raft.propose(GROUP_ID, b"", Bytes::from_static(&[7; 400]));
     let mut step = 0;
     while step < STEPS_UNTIL_STOP {
         host.clock().sleep(Duration::from_millis(4)).await;
-        if raft.leader(GROUP) != members.me {
+        if raft.leader(GROUP_ID) != members.me {
             continue;
         }
         step += 1;
-        drop(raft.read(GROUP));
+        drop(raft.read(GROUP_ID));
         if step % STEPS_PER_TRANSFER == 0 {
             // No proposal is in flight, so `TimeoutNow` is sent immediately, before the partition.
             let to = members.me % members.all.len() as u64 + 1;
-            drop(raft.transfer(GROUP, to));
+            drop(raft.transfer(GROUP_ID, to));
         } else {
             drop(propose());
         }
     }
-    let pending: Vec<_> = (0..FINAL_PROPOSALS).map(|_| propose()).collect();
+    let pending: Vec<_> = (0..PROPOSALS_BEFORE_STOP).map(|_| propose()).collect();
     raft.stop().await.expect("the disk has not failed");
-    let mut ok = 0;
+    let mut successful_proposals = 0;
     for outcome in pending {
-        ok += u64::from(outcome.await.is_ok());
+        successful_proposals += u64::from(outcome.await.is_ok());
     }
-    host.emit(Stopped { ok });
+    host.emit(GracefulStopEvent { successful_proposals });
 }
 
 /// Checks that no lease read is served in a term after a leader is elected in a later term.
@@ -122,16 +125,16 @@ async fn generate_load(host: Host, raft: Raft, members: Members) {
 struct ExclusiveLeaseCheck {
     latest_leader_term: u64,
     transfers: u64,
-    reads: u64,
+    lease_reads: u64,
     stops: u64,
-    ok_at_stop: u64,
+    proposals_ok_at_stop: u64,
 }
 
 impl Check for ExclusiveLeaseCheck {
-    fn observe(&mut self, event: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        if let Some(Stopped { ok }) = event.get() {
+    fn observe(&mut self, event: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(GracefulStopEvent { successful_proposals }) = event.get() {
             self.stops += 1;
-            self.ok_at_stop += ok;
+            self.proposals_ok_at_stop += successful_proposals;
         }
         match event.get() {
             Some(RaftEvent::Leader { term, .. }) => {
@@ -139,13 +142,13 @@ impl Check for ExclusiveLeaseCheck {
             }
             Some(RaftEvent::TransferStarted { .. }) => self.transfers += 1,
             Some(RaftEvent::LeaseRead { term, reads, .. }) => {
-                self.reads += reads;
+                self.lease_reads += reads;
                 if *term < self.latest_leader_term {
                     let text = format!(
                         "lease read in term {term}, but term {} already has a leader",
                         self.latest_leader_term
                     );
-                    return Err(Finding::at(event.host, text));
+                    return Err(Finding::on_host(event.host, text));
                 }
             }
             _ => {}
@@ -153,13 +156,13 @@ impl Check for ExclusiveLeaseCheck {
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let count = |name, value| Measure { name, value, unit: Unit::Count };
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        let count = |name, value| Measure { name, value, unit: MetricUnit::Count };
         vec![
             count("transfers", self.transfers),
-            count("lease_reads", self.reads),
+            count("lease_reads", self.lease_reads),
             count("stops", self.stops),
-            count("ok_at_stop", self.ok_at_stop),
+            count("ok_at_stop", self.proposals_ok_at_stop),
         ]
     }
 }
@@ -171,44 +174,44 @@ fn registry() -> Registry {
         claim: Claim::Always,
         make: |_| Ok(Box::new(ExclusiveLeaseCheck::default())),
     };
-    let mut checks = checks::words();
+    let mut checks = checks::definitions();
     checks.push(exclusive);
     Registry {
         nodes: vec![node(
             "leases",
             "One Raft group with lease reads.",
             raft_driver::PLANTS,
-            store::EVENTS,
+            store::EVENT_NAMES,
             Config::validate,
             run_node,
         )],
-        workloads: vec![bystander::registry_entry()],
+        workloads: vec![bystander::bystander_definition()],
         faults: faults::words(),
         checks,
         ..Registry::default()
     }
 }
 
-fn scenario(registry: &'static Registry, sets: &[(&str, &str)]) -> Arc<Scenario> {
+fn load_leases_scenario(registry: &'static Registry, sets: &[(&str, &str)]) -> Arc<Scenario> {
     let sets: Vec<_> =
         sets.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    let scenario = Library::find(registry).load("sim/tests/leases.toml", &sets);
+    let scenario = Library::discover(registry).load("sim/tests/leases.toml", &sets);
     Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")))
 }
 
-fn count(outcome: &Outcome, name: &str) -> u64 {
+fn metric_count(outcome: &Outcome, name: &str) -> u64 {
     outcome.measure(name).unwrap_or_else(|| panic!("no metric {name}")).value
 }
 
 #[test]
 fn leases_are_mutually_exclusive() {
     let registry = leak(registry());
-    let scenario = scenario(registry, &[]);
-    for seed in 0..SEEDS {
+    let scenario = load_leases_scenario(registry, &[]);
+    for seed in 0..SEED_COUNT {
         let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
-        assert!(count(&outcome, "transfers") >= 3, "seed {seed}");
-        assert!(count(&outcome, "lease_reads") >= 100, "seed {seed}");
+        assert!(metric_count(&outcome, "transfers") >= 3, "seed {seed}");
+        assert!(metric_count(&outcome, "lease_reads") >= 100, "seed {seed}");
     }
 }
 
@@ -217,25 +220,25 @@ fn leases_are_mutually_exclusive() {
 fn graceful_stop_without_faults_loses_no_proposals() {
     let registry = leak(registry());
     let no_faults = [("fault.0.chance", "0%"), ("fault.1.chance", "0%")];
-    let scenario = scenario(registry, &no_faults);
+    let scenario = load_leases_scenario(registry, &no_faults);
     let mut stops = 0;
-    for seed in 0..SEEDS {
+    for seed in 0..SEED_COUNT {
         let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
-        let seed_stops = count(&outcome, "stops");
-        let ok = count(&outcome, "ok_at_stop");
-        assert_eq!(ok, seed_stops * FINAL_PROPOSALS, "seed {seed}, {seed_stops} stops");
+        let seed_stops = metric_count(&outcome, "stops");
+        let ok = metric_count(&outcome, "ok_at_stop");
+        assert_eq!(ok, seed_stops * PROPOSALS_BEFORE_STOP, "seed {seed}, {seed_stops} stops");
         stops += seed_stops;
     }
-    assert!(stops >= SEEDS, "{stops} stops");
+    assert!(stops >= SEED_COUNT, "{stops} stops");
 }
 
 /// Positive control: the check catches a leader that keeps its lease during a leadership transfer.
 #[test]
 fn lease_kept_during_a_transfer_is_caught() {
     let registry = leak(registry());
-    let scenario = scenario(registry, &[]);
-    let caught = (0..SEEDS).any(|seed| {
+    let scenario = load_leases_scenario(registry, &[]);
+    let caught = (0..SEED_COUNT).any(|seed| {
         let plants = vec!["lease_survives_transfer".to_string()];
         let outcome = run(&scenario, registry, &Options { plants, ..Options::seed(seed) });
         outcome.unwrap().violations.iter().any(|v| v.check == "exclusive")

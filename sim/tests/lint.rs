@@ -12,9 +12,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::program::{json_lines, root, scratch};
+use crate::program::{parse_json_lines, project_root, scratch_dir};
 
-const MANIFEST: &str = r#"[package]
+const LINT_FIXTURE_MANIFEST: &str = r#"[package]
 name = "crimes"
 version = "0.0.0"
 edition = "2024"
@@ -53,21 +53,21 @@ const BANNED_USES: [(&str, &str); 21] = [
 
 #[test]
 fn every_banned_use_is_flagged_with_an_alternative() {
-    let rules = fs::read_to_string(root().join("nodes/clippy.toml")).unwrap();
-    let dir = scratch("lint");
-    fs::write(dir.join("Cargo.toml"), MANIFEST).unwrap();
-    fs::copy(root().join("Cargo.lock"), dir.join("Cargo.lock")).unwrap();
+    let rules = fs::read_to_string(project_root().join("nodes/clippy.toml")).unwrap();
+    let dir = scratch_dir("lint");
+    fs::write(dir.join("Cargo.toml"), LINT_FIXTURE_MANIFEST).unwrap();
+    fs::copy(project_root().join("Cargo.lock"), dir.join("Cargo.lock")).unwrap();
     let body: String = BANNED_USES.iter().map(|(line, _)| format!("{line}\n")).collect();
     fs::write(dir.join("lib.rs"), format!("\n#[rustfmt::skip] pub fn all() {{\n{body}}}\n"))
         .unwrap();
     let output = Command::new("cargo")
         .args(["clippy", "--offline", "--quiet", "--message-format", "json"])
         .current_dir(&dir)
-        .env("CLIPPY_CONF_DIR", root().join("nodes"))
+        .env("CLIPPY_CONF_DIR", project_root().join("nodes"))
         .env("CARGO_TARGET_DIR", dir.join("target"))
         .output()
         .expect("cargo clippy runs");
-    let messages = json_lines(&output.stdout);
+    let messages = parse_json_lines(&output.stdout);
     assert!(!messages.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
     for (i, (line, banned)) in BANNED_USES.iter().enumerate() {
         let entry = format!("path = \"{banned}\", reason = \"");
@@ -88,24 +88,24 @@ fn every_banned_use_is_flagged_with_an_alternative() {
 
 #[test]
 fn no_node_overrides_the_determinism_rules() {
-    for entry in fs::read_dir(root().join("nodes")).unwrap() {
+    for entry in fs::read_dir(project_root().join("nodes")).unwrap() {
         let path = entry.unwrap().path();
         for name in ["clippy.toml", ".clippy.toml"] {
             assert!(!path.join(name).exists(), "{}", path.join(name).display());
         }
     }
     assert!(
-        !root().join("nodes/.clippy.toml").exists(),
+        !project_root().join("nodes/.clippy.toml").exists(),
         "nodes/.clippy.toml would override nodes/clippy.toml"
     );
 }
 
 #[test]
 fn workloads_use_the_same_determinism_rules() {
-    let rules_path = |dir| fs::canonicalize(root().join(dir).join("clippy.toml")).unwrap();
+    let rules_path = |dir| fs::canonicalize(project_root().join(dir).join("clippy.toml")).unwrap();
     assert_eq!(rules_path("workloads"), rules_path("nodes"));
     assert!(
-        !root().join("workloads/.clippy.toml").exists(),
+        !project_root().join("workloads/.clippy.toml").exists(),
         "workloads/.clippy.toml would override workloads/clippy.toml"
     );
 }

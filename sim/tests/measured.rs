@@ -4,16 +4,16 @@
 
 use std::fs;
 
-use crate::program::{root, wavetank};
+use crate::program::{project_root, run_wavetank};
 
 fn run_command(arguments: &[&str]) -> (i32, String, String) {
-    let output = wavetank(arguments);
+    let output = run_wavetank(arguments);
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
 }
 
 /// Returns the line for `key` that `show` prints with `profile` and the `overrides`.
-fn show_line(profile: &str, overrides: &[&str], key: &str) -> String {
+fn shown_line_for_key(profile: &str, overrides: &[&str], key: &str) -> String {
     let set = format!("profile={profile}");
     let mut arguments = vec!["show", "leader_crash", "--set", &set];
     for setting in overrides {
@@ -30,7 +30,7 @@ fn show_line(profile: &str, overrides: &[&str], key: &str) -> String {
 
 #[test]
 fn every_profile_file_is_a_profile_or_a_cost_file() {
-    for entry in fs::read_dir(root().join("sim/profiles")).unwrap() {
+    for entry in fs::read_dir(project_root().join("sim/profiles")).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
         let name = name.strip_suffix(".toml").unwrap();
         let set = format!("profile={name}");
@@ -51,14 +51,14 @@ fn every_profile_file_is_a_profile_or_a_cost_file() {
 #[test]
 fn values_record_their_source_file() {
     let key = "profile.cost.crc32c.per_mb.value";
-    let line = show_line("chronik_localhost", &[], key);
+    let line = shown_line_for_key("chronik_localhost", &[], key);
     assert!(line.contains("sim/profiles/measured_x86.toml:"), "{line}");
-    let line = show_line("chronik_localhost", &[], "profile.cores.value");
+    let line = shown_line_for_key("chronik_localhost", &[], "profile.cores.value");
     assert!(line.contains("sim/profiles/chronik_localhost.toml:"), "{line}");
-    let line = show_line("chronik_localhost", &["cost.crc32c.per_mb=1us"], key);
+    let line = shown_line_for_key("chronik_localhost", &["cost.crc32c.per_mb=1us"], key);
     assert_eq!(line, format!("{key} 1us --set"));
     // Any profile can use measured costs.
-    let line = show_line("ssd_lan", &["measured=measured_x86"], key);
+    let line = shown_line_for_key("ssd_lan", &["measured=measured_x86"], key);
     assert!(line.contains("sim/profiles/measured_x86.toml:"), "{line}");
     let (code, _, err) = run_command(&[
         "show",

@@ -6,12 +6,12 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::program::{assert_exits_with, run, scratch, wavetank};
+use crate::program::{assert_exits_with, run_scenario, run_wavetank, scratch_dir};
 
 /// Writes a scenario with three stores and a write workload, and returns its path. `config` is
 /// added to `[cluster.config]`, and `rest` follows the workload.
-fn scenario(name: &str, config: &str, rest: &str) -> String {
-    let path = scratch(&format!("operations_{name}")).join("night.toml");
+fn write_scenario(name: &str, config: &str, rest: &str) -> String {
+    let path = scratch_dir(&format!("operations_{name}")).join("night.toml");
     let text = format!(
         "title = 'a night'\nprofile = 'ssd_lan'\nduration = '5s'\n[cluster]\nnode = 'store'\nhosts = 3\n\
          [cluster.config]\n{config}\n[[workload]]\nkind = 'kv_write'\nclients = 2\ncount = 400\n\
@@ -21,8 +21,8 @@ fn scenario(name: &str, config: &str, rest: &str) -> String {
     path.display().to_string()
 }
 
-fn trace(path: &str) -> String {
-    let output = wavetank(&["run", path, "--trace", "full"]);
+fn run_full_trace(path: &str) -> String {
+    let output = run_wavetank(&["run", path, "--trace", "full"]);
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -33,8 +33,11 @@ fn metric(run: &Value, name: &str) -> f64 {
 
 /// Asserts that saving and replaying the scenario's plan gives the same run.
 fn assert_plan_replays(path: &str) {
-    let original = run(&format!("{path} --keep-plan {path}.plan.toml"));
-    assert_eq!(run(&format!("{path} --plan {path}.plan.toml"))["digest"], original["digest"]);
+    let original = run_scenario(&format!("{path} --keep-plan {path}.plan.toml"));
+    assert_eq!(
+        run_scenario(&format!("{path} --plan {path}.plan.toml"))["digest"],
+        original["digest"]
+    );
 }
 
 #[test]
@@ -42,9 +45,9 @@ fn partition_affects_only_the_named_links() {
     let partitioned_links = |name, between: &str| {
         let fault =
             format!("[[fault]]\nkind = 'network_partition'\nwhen = '1s'\nbetween = {between}");
-        let path = scenario(name, "", &fault);
+        let path = write_scenario(name, "", &fault);
         assert_plan_replays(&path);
-        let full_trace = trace(&path);
+        let full_trace = run_full_trace(&path);
         let is_partitioned = |a, b| full_trace.contains(&format!("n{a} no longer reaches n{b}"));
         [is_partitioned(1, 2), is_partitioned(1, 3), is_partitioned(3, 1), is_partitioned(2, 3)]
     };
@@ -71,20 +74,20 @@ fn invalid_scenarios_are_rejected_before_the_run() {
         ("[[workload]]\nkind = 'operate'\nact = 'replace'", "needs `by`"),
         ("before = 'on'", "every workload sets `before`"),
     ] {
-        assert_exits_with(&["show", &scenario("refused", "", lines)], 65, expected);
+        assert_exits_with(&["show", &write_scenario("refused", "", lines)], 65, expected);
     }
     let without_unit =
-        scenario("refused", "", "[[fault]]\nkind = 'crash'\nwhen = 'write_p99 > 100'");
+        write_scenario("refused", "", "[[fault]]\nkind = 'crash'\nwhen = 'write_p99 > 100'");
     assert_exits_with(&["run", &without_unit], 65, "`100` is not a valid value in ms");
 }
 
 #[test]
 fn metric_trigger_fires_only_once_its_condition_holds() {
     let crash = "[[fault]]\nkind = 'crash'\nwhen = 'write_max > 300ms'\nlasts = '100ms'\n";
-    let without_stall = run(&scenario("calm", "", crash));
+    let without_stall = run_scenario(&write_scenario("calm", "", crash));
     assert_eq!(without_stall["idle"][0]["text"], "write_max > 300ms was never true");
     let stall = "[[fault]]\nkind = 'disk_stall'\non = 'each'\nwhen = '2s'\nlasts = '400ms'";
-    let path = scenario("slow", "", &format!("{crash}{stall}"));
+    let path = write_scenario("slow", "", &format!("{crash}{stall}"));
     assert_plan_replays(&path);
     let plan = fs::read_to_string(format!("{path}.plan.toml")).unwrap();
     let stall = plan.find("disk_stall").unwrap();
@@ -96,12 +99,15 @@ fn metric_trigger_fires_only_once_its_condition_holds() {
 #[test]
 fn partition_that_lasts_into_a_branch_heals_the_same_links() {
     for kind in ["network_ring", "network_bridge"] {
-        let path =
-            scenario(kind, "", &format!("[[fault]]\nkind = '{kind}'\nwhen = '1s'\nlasts = '1s'"));
+        let path = write_scenario(
+            kind,
+            "",
+            &format!("[[fault]]\nkind = '{kind}'\nwhen = '1s'\nlasts = '1s'"),
+        );
         for number in 1..=4 {
             let branch = format!("2500ms:{number}");
             let args = ["run", &path, "--branch", &branch, "--trace", "full", "--set", "hosts=5"];
-            let stdout = String::from_utf8(wavetank(&args).stdout).unwrap();
+            let stdout = String::from_utf8(run_wavetank(&args).stdout).unwrap();
             // Skip the timeline, which repeats some lines of the trace.
             let full_trace = &stdout[stdout.find("digest").unwrap()..];
             let partitioned = full_trace.matches("no longer reaches").count();
@@ -118,9 +124,9 @@ fn partition_that_lasts_into_a_branch_heals_the_same_links() {
 fn upgrade_restarts_each_host_in_turn_with_new_settings() {
     let upgrade = |name, set: &str| {
         let fault = format!("[[fault]]\nkind = 'upgrade'\nevery = '1s'\ndown = '100ms'\n{set}");
-        let path = scenario(name, "", &fault);
+        let path = write_scenario(name, "", &fault);
         assert_plan_replays(&path);
-        trace(&path)
+        run_full_trace(&path)
     };
     let full = upgrade("upgrade", "set = 'snapshot_every=20 election_timeout=200ms..400ms'");
     let at = |text: String| full.rfind(&text).unwrap_or_else(|| panic!("no {text}"));
@@ -135,13 +141,13 @@ fn upgrade_restarts_each_host_in_turn_with_new_settings() {
 fn operator_replaces_a_member_and_transfers_leadership_to_it() {
     let actions = "[[workload]]\nkind = 'operate'\nat = '1s'\nact = 'replace'\nmember = 'n1'\nby = 'n3'\n\
                 [[workload]]\nkind = 'operate'\nat = '3s'\nmember = 'n3'";
-    let path = scenario("operate", "voters = 2", actions);
-    let full = trace(&path);
+    let path = write_scenario("operate", "voters = 2", actions);
+    let full = run_full_trace(&path);
     assert!(full.contains("n3 leader . . L") && full.contains(": n2 n3 ."), "{}", &full[..2000]);
     assert!(full.contains("operator: replace n1 by n3") && full.contains("operator: transfer n3"));
-    let swapped = run(&format!("{path} --set workload.1.member=n3 workload.1.by=n1"));
+    let swapped = run_scenario(&format!("{path} --set workload.1.member=n3 workload.1.by=n1"));
     assert!(metric(&swapped, "failures") >= 1.0, "{swapped}");
-    let outcome = run(&path);
+    let outcome = run_scenario(&path);
     assert_eq!(metric(&outcome, "failures") + metric(&outcome, "unknowns"), 0.0);
 }
 
@@ -150,7 +156,7 @@ fn run_can_start_with_preloaded_keys() {
     let run_with_keys = |name, keys: u64| {
         let config =
             format!("snapshot_every = 100\nstarts_with = {keys}\nstarts_with_value = '10KB'");
-        run(&scenario(name, &config, ""))
+        run_scenario(&write_scenario(name, &config, ""))
     };
     let empty = run_with_keys("empty", 0);
     let full = run_with_keys("full", 2000);
@@ -165,8 +171,8 @@ fn run_can_start_with_preloaded_keys() {
 #[test]
 fn warm_up_workload_fills_the_log_and_is_not_measured() {
     let warm_up = "[[workload]]\nkind = 'kv_write'\ncount = 1000\nvalue = '2KB'\nbefore = 'on'";
-    let plain = run(&scenario("plain", "", ""));
-    let warmed = run(&scenario("before", "", warm_up));
+    let plain = run_scenario(&write_scenario("plain", "", ""));
+    let warmed = run_scenario(&write_scenario("before", "", warm_up));
     assert_eq!(warmed["verdict"], "pass");
     assert!((metric(&warmed, "acks") - metric(&plain, "acks")).abs() < 20.0, "{warmed}");
     assert!(metric(&warmed, "wal_bytes_max") > metric(&plain, "wal_bytes_max") + 2e6, "{warmed}");
@@ -187,10 +193,13 @@ fn abandoned_requests_are_bounded() {
     ] {
         let more = "[[workload]]\nkind = 'kv_mixed'\nclients = 20\ncount = 9000\nthink = '100ms'";
         let lines = format!("{more}\n[[fault]]\n{fault}\nwhen = '3s'\n{storm}");
-        let path =
-            scenario("waiters", "election_timeout = '1500ms..1800ms'\nmax_waiters = 500", &lines);
-        assert_eq!(run(&path)["verdict"], "pass", "{fault}");
-        let unbounded = run(&format!("{path} --set max_waiters=1000000"));
+        let path = write_scenario(
+            "waiters",
+            "election_timeout = '1500ms..1800ms'\nmax_waiters = 500",
+            &lines,
+        );
+        assert_eq!(run_scenario(&path)["verdict"], "pass", "{fault}");
+        let unbounded = run_scenario(&format!("{path} --set max_waiters=1000000"));
         assert_eq!(unbounded["violations"][0]["check"], "waiters_bounded", "{fault}");
     }
 }

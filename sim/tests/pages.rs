@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::{excerpt, update};
 
 /// Returns the path and text of every page.
-pub fn all(root: &Path) -> Vec<(String, String)> {
+pub fn read_all_pages(root: &Path) -> Vec<(String, String)> {
     let pages = fs::read_dir(root.join("sim/docs")).expect("sim/docs exists");
     let mut paths: Vec<_> = pages.map(|page| page.expect("a page").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
@@ -18,31 +18,32 @@ pub fn all(root: &Path) -> Vec<(String, String)> {
 }
 
 /// Returns the code blocks of `page` that are in `language`.
-pub fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+pub fn code_blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let begin = format!("```{language}\n");
     page.split(&begin).skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 
 /// A `console` block of the manual: a command, and an excerpt of its output.
-pub struct Transcript {
-    page: String,
+pub struct ConsoleTranscript {
+    page_path: String,
     program: &'static str,
     /// The rest of the command line.
     pub arguments: String,
-    shown: String,
+    shown_output: String,
 }
 
 /// Returns the transcripts whose command line begins with `program`.
-pub fn transcripts(root: &Path, program: &'static str) -> Vec<Transcript> {
+pub fn find_transcripts(root: &Path, program: &'static str) -> Vec<ConsoleTranscript> {
     let mut found = Vec::new();
-    for (page, text) in all(root) {
-        for (line, shown) in blocks(&text, "console").iter().filter_map(|b| b.split_once('\n')) {
+    for (page, text) in read_all_pages(root) {
+        for (line, shown) in code_blocks(&text, "console").iter().filter_map(|b| b.split_once('\n'))
+        {
             if let Some(arguments) = line.strip_prefix("$ ").and_then(|l| l.strip_prefix(program)) {
-                found.push(Transcript {
-                    page: page.clone(),
+                found.push(ConsoleTranscript {
+                    page_path: page.clone(),
                     program,
                     arguments: arguments.to_string(),
-                    shown: shown.to_string(),
+                    shown_output: shown.to_string(),
                 });
             }
         }
@@ -50,16 +51,20 @@ pub fn transcripts(root: &Path, program: &'static str) -> Vec<Transcript> {
     found
 }
 
-impl Transcript {
+impl ConsoleTranscript {
     /// Asserts that the page shows an excerpt of `printed`. Update mode regenerates an outdated
     /// excerpt.
-    pub fn check(&self, printed: &str) {
-        update::require_marker("golden");
-        let Transcript { page, program, arguments, shown } = self;
-        let Err(difference) = excerpt::check(shown, printed) else { return };
+    pub fn assert_excerpt_of(&self, printed: &str) {
+        update::assert_test_name_contains("golden");
+        let ConsoleTranscript { page_path: page, program, arguments, shown_output: shown } = self;
+        let Err(difference) = excerpt::check_excerpt(shown, printed) else { return };
         let command = format!("$ {program}{arguments}\n");
-        assert!(update::enabled(), "{page}: {command}{difference}\n{}", update::HINT);
-        let renewed = excerpt::renew(shown, printed).unwrap_or_else(|difference| {
+        assert!(
+            update::is_update_mode(),
+            "{page}: {command}{difference}\n{}",
+            update::REGENERATE_HINT
+        );
+        let renewed = excerpt::regenerate_excerpt(shown, printed).unwrap_or_else(|difference| {
             panic!("{page}: the output has no similar lines; edit the page\n{command}{difference}")
         });
         update::edit_file(Path::new(page), |text| {

@@ -25,14 +25,14 @@ use serde_json::Value;
 use crate::{program, seeds, update};
 
 /// The number of seeds in each step of a search.
-const SEEDS_PER_STEP: u64 = 4;
+const SEEDS_PER_SEARCH_STEP: u64 = 4;
 /// A search gives up after `limit` times this many seeds.
-const ROUNDS: u64 = 5;
+const SEARCH_BUDGET_FACTOR: u64 = 5;
 /// The check name under which a stopped node is reported.
-const KERNEL: &str = "kernel";
+const KERNEL_CHECK: &str = "kernel";
 
 /// The checks that may eventually fail once logs or states have diverged.
-pub const DIVERGED: &[&str] = &[
+pub const DIVERGENCE_CHECKS: &[&str] = &[
     "acked_durable",
     "commit_monotonic",
     "converged",
@@ -46,45 +46,45 @@ pub const DIVERGED: &[&str] = &[
 ];
 
 /// A test case: an injected bug, the check that must catch it, the scenario to run, and the
-/// required rate (one seed in `limit`).
+/// required rate (one seed in `max_seeds_per_catch`).
 #[derive(Clone, Copy)]
 pub struct BugCase {
-    pub name: &'static str,
-    pub check: &'static str,
-    consequences: &'static [&'static str],
+    pub bug_name: &'static str,
+    pub catching_check: &'static str,
+    consequent_checks: &'static [&'static str],
     earlier_checks: &'static [&'static str],
     can_stop_node: bool,
     pub scenario: &'static str,
-    limit: u64,
+    max_seeds_per_catch: u64,
 }
 
 /// Creates a test case for an injected bug that fails `check` and no other check.
-pub const fn bug(
-    name: &'static str,
+pub const fn bug_case(
+    bug_name: &'static str,
     check: &'static str,
     scenario: &'static str,
-    limit: u64,
+    max_seeds_per_catch: u64,
 ) -> BugCase {
     BugCase {
-        name,
-        check,
-        consequences: &[],
+        bug_name,
+        catching_check: check,
+        consequent_checks: &[],
         earlier_checks: &[],
         can_stop_node: false,
         scenario,
-        limit,
+        max_seeds_per_catch,
     }
 }
 
 /// Runs a sweep and returns the failed checks of each failing seed.
 pub fn failed_checks_by_seed(test: &str, line: &str) -> BTreeMap<u64, BTreeSet<String>> {
-    let out = program::scratch(&format!("plants_{test}"));
-    let runs = program::json(&format!("sweep {line} --out {}", out.display()));
-    failures(runs)
+    let out = program::scratch_dir(&format!("plants_{test}"));
+    let runs = program::run_json(&format!("sweep {line} --out {}", out.display()));
+    parse_failed_checks(runs)
 }
 
 /// Returns the failed checks of each failing run, by seed.
-fn failures(runs: impl IntoIterator<Item = Value>) -> BTreeMap<u64, BTreeSet<String>> {
+fn parse_failed_checks(runs: impl IntoIterator<Item = Value>) -> BTreeMap<u64, BTreeSet<String>> {
     let failed = runs.into_iter().filter(|o| o["verdict"] == "fail");
     let checks = |o: &Value| {
         let violations = o["violations"].as_array().expect("a list").iter();
@@ -95,23 +95,28 @@ fn failures(runs: impl IntoIterator<Item = Value>) -> BTreeMap<u64, BTreeSet<Str
 
 /// Runs the seeds one by one. A sweep would also replay the saved plans and run each failing seed
 /// twice.
-fn run_each(line: &str, seeds: impl IntoIterator<Item = u64>) -> BTreeMap<u64, BTreeSet<String>> {
-    failures(seeds.into_iter().map(|seed| program::run(&format!("{line} --seed {seed}"))))
+fn run_seeds_one_by_one(
+    line: &str,
+    seeds: impl IntoIterator<Item = u64>,
+) -> BTreeMap<u64, BTreeSet<String>> {
+    parse_failed_checks(
+        seeds.into_iter().map(|seed| program::run_scenario(&format!("{line} --seed {seed}"))),
+    )
 }
 
 /// Runs a sweep and returns all checks that failed in any seed.
-pub fn failed_checks(test: &str, line: &str) -> BTreeSet<String> {
+pub fn failed_checks_in_sweep(test: &str, line: &str) -> BTreeSet<String> {
     failed_checks_by_seed(test, line).into_values().flatten().collect()
 }
 
-pub fn only(check: &str) -> BTreeSet<String> {
+pub fn only_check(check: &str) -> BTreeSet<String> {
     BTreeSet::from([check.to_string()])
 }
 
 impl BugCase {
     /// Allows the bug to fail the checks in `consequences` as well.
     pub const fn may_also_fail(self, consequences: &'static [&'static str]) -> BugCase {
-        BugCase { consequences, ..self }
+        BugCase { consequent_checks: consequences, ..self }
     }
 
     /// Declares checks that detect the bug earlier than its own check does.
@@ -126,40 +131,48 @@ impl BugCase {
 
     /// Runs `seeds` with the `muted` checks, and returns the failed checks by seed. Ignores a
     /// stopped node if the case allows it.
-    fn run(
+    fn run_seeds(
         &self,
         seeds: impl IntoIterator<Item = u64>,
         muted: &BTreeSet<&str>,
     ) -> BTreeMap<u64, BTreeSet<String>> {
         let mute: String = muted.iter().map(|check| format!(" --mute {check}")).collect();
-        let BugCase { name, scenario, .. } = self;
-        let mut failed = run_each(&format!("{scenario} --plant {name}{mute}"), seeds);
+        let BugCase { bug_name: name, scenario, .. } = self;
+        let mut failed = run_seeds_one_by_one(&format!("{scenario} --plant {name}{mute}"), seeds);
         if self.can_stop_node {
-            failed.values_mut().for_each(|checks| checks.retain(|c| c != KERNEL));
+            failed.values_mut().for_each(|checks| checks.retain(|c| c != KERNEL_CHECK));
             failed.retain(|_, checks| !checks.is_empty());
         }
         failed
     }
 
     /// The name under which the catching seed is recorded.
-    fn seed_name(&self) -> String {
+    fn recorded_seed_name(&self) -> String {
         let scenario = self.scenario.trim_start_matches("sim/tests/").trim_end_matches(".toml");
-        format!("plant/{}/{}/{scenario}", self.name, self.check)
+        format!("plant/{}/{}/{scenario}", self.bug_name, self.catching_check)
     }
 
     /// Runs `seeds`, and returns those in which the bug's check fails.
     fn catching_seeds(&self, seeds: impl IntoIterator<Item = u64>) -> Vec<u64> {
-        let BugCase { name, check, consequences, earlier_checks, scenario, .. } = self;
-        let caught = self.run(seeds, &earlier_checks.iter().copied().collect());
-        let is_allowed = |c: &String| c == check || consequences.contains(&c.as_str());
+        let BugCase {
+            bug_name: name,
+            catching_check,
+            consequent_checks,
+            earlier_checks,
+            scenario,
+            ..
+        } = self;
+        let caught = self.run_seeds(seeds, &earlier_checks.iter().copied().collect());
+        let is_allowed =
+            |c: &String| c == catching_check || consequent_checks.contains(&c.as_str());
         assert!(
             caught.values().flatten().all(is_allowed),
             "{caught:?} includes checks that {name} should not fail in {scenario}"
         );
         let catching: Vec<u64> =
-            caught.keys().copied().filter(|seed| caught[seed].contains(*check)).collect();
+            caught.keys().copied().filter(|seed| caught[seed].contains(*catching_check)).collect();
         if let Some(&seed) = catching.first().filter(|_| !earlier_checks.is_empty()) {
-            let unmuted = self.run([seed], &BTreeSet::new());
+            let unmuted = self.run_seeds([seed], &BTreeSet::new());
             let is_allowed = |c: &String| earlier_checks.contains(&c.as_str()) || is_allowed(c);
             assert!(!unmuted.is_empty(), "{name}: seed {seed} should fail with no check muted");
             assert!(
@@ -173,55 +186,63 @@ impl BugCase {
     /// Returns whether only the bug's check fails in `seed` with the related checks muted, and none
     /// once it is muted too.
     fn isolates_its_check(&self, seed: u64) -> bool {
-        let BugCase { check, consequences, earlier_checks, .. } = self;
+        let BugCase { catching_check, consequent_checks, earlier_checks, .. } = self;
         // The report of a stopped node cannot be muted.
-        if *check == KERNEL {
+        if *catching_check == KERNEL_CHECK {
             return true;
         }
-        let related = consequences
+        let related = consequent_checks
             .iter()
             .chain(*earlier_checks)
-            .chain(DIVERGED)
+            .chain(DIVERGENCE_CHECKS)
             .copied()
-            .filter(|c| c != check);
+            .filter(|c| c != catching_check);
         let mut muted: BTreeSet<&str> = related.collect();
-        if self.run([seed], &muted).get(&seed) != Some(&only(check)) {
+        if self.run_seeds([seed], &muted).get(&seed) != Some(&only_check(catching_check)) {
             return false;
         }
-        muted.insert(check);
-        self.run([seed], &muted).is_empty()
+        muted.insert(catching_check);
+        self.run_seeds([seed], &muted).is_empty()
     }
 
     /// Asserts that the bug is caught, at the recorded seed or by a search. Returns the seeds that
     /// were tried.
     fn assert_caught(&self) -> Range<u64> {
-        let must_search = update::enabled() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
-        if let Some(seed) = seeds::lookup(&self.seed_name()).filter(|_| !must_search)
+        let must_search =
+            update::is_update_mode() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
+        if let Some(seed) =
+            seeds::try_recorded_seed(&self.recorded_seed_name()).filter(|_| !must_search)
             && self.catching_seeds([seed]) == [seed]
             && self.isolates_its_check(seed)
         {
             return seed..seed + 1;
         }
-        self.search()
+        self.search_seeds()
     }
 
     /// Tries seeds starting at 0, until the bug is caught often enough and one seed isolates the
     /// check.
-    fn search(&self) -> Range<u64> {
-        let BugCase { name, check, scenario, limit, .. } = self;
-        let budget = ROUNDS * limit;
+    fn search_seeds(&self) -> Range<u64> {
+        let BugCase {
+            bug_name: name,
+            catching_check: check,
+            scenario,
+            max_seeds_per_catch: limit,
+            ..
+        } = self;
+        let budget = SEARCH_BUDGET_FACTOR * limit;
         let mut catches = 0;
         let mut isolating = None;
-        for from in (0..budget).step_by(SEEDS_PER_STEP as usize) {
-            let catching = self.catching_seeds(from..from + SEEDS_PER_STEP);
+        for from in (0..budget).step_by(SEEDS_PER_SEARCH_STEP as usize) {
+            let catching = self.catching_seeds(from..from + SEEDS_PER_SEARCH_STEP);
             catches += catching.len() as u64;
             isolating =
                 isolating.or_else(|| catching.into_iter().find(|s| self.isolates_its_check(*s)));
             if let Some(seed) = isolating.filter(|_| from < catches * limit) {
-                if update::enabled() {
-                    seeds::record(&self.seed_name(), seed);
+                if update::is_update_mode() {
+                    seeds::record_seed(&self.recorded_seed_name(), seed);
                 }
-                return 0..from + SEEDS_PER_STEP;
+                return 0..from + SEEDS_PER_SEARCH_STEP;
             }
         }
         let caught = format!("{check} caught {name} in {catches} of {budget} seeds of {scenario}");
@@ -233,9 +254,9 @@ impl BugCase {
 /// Asserts that `seeds` pass without an injected bug. Each seed runs only in the first test that
 /// requests it.
 fn assert_pass_without_bug(scenario: &'static str, seeds: Range<u64>) {
-    static CLAIMED: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
-    let unclaimed = seeds.filter(|seed| CLAIMED.lock().unwrap().insert((scenario, *seed)));
-    let failed = run_each(scenario, unclaimed);
+    static CLAIMED_SEEDS: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
+    let unclaimed = seeds.filter(|seed| CLAIMED_SEEDS.lock().unwrap().insert((scenario, *seed)));
+    let failed = run_seeds_one_by_one(scenario, unclaimed);
     assert!(failed.is_empty(), "{scenario} fails without an injected bug: {failed:?}");
 }
 
@@ -243,7 +264,7 @@ fn assert_pass_without_bug(scenario: &'static str, seeds: Range<u64>) {
 /// seeds pass without the bug. Bugs that only the kernel reports are always detected, because the
 /// kernel cannot be muted.
 pub fn assert_all_caught(cases: &[BugCase]) {
-    update::require_marker("plants");
+    update::assert_test_name_contains("plants");
     for case in cases {
         let tried = case.assert_caught();
         assert_pass_without_bug(case.scenario, tried);

@@ -13,63 +13,68 @@ use std::collections::BTreeSet;
 
 use kernel::registry::Claim;
 
-use crate::planted::{BugCase, DIVERGED, assert_all_caught, bug, failed_checks, only};
+use crate::planted::{
+    BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case, failed_checks_in_sweep, only_check,
+};
 use crate::{
     plants_broker, plants_disk, plants_grid, plants_host, plants_judge, plants_members, plants_net,
     plants_raft,
 };
 
-const SWARM: &str = "swarm";
-const MIXED: &str = "sim/tests/mixed.toml";
-const VOTERS: &str = "sim/tests/forgotten_votes.toml";
-const LAGS: &str = "sim/tests/leader_disk_lags.toml";
+const SWARM_SCENARIO: &str = "swarm";
+const MIXED_SCENARIO: &str = "sim/tests/mixed.toml";
+const FORGOTTEN_VOTES_SCENARIO: &str = "sim/tests/forgotten_votes.toml";
+const LEADER_DISK_LAG_SCENARIO: &str = "sim/tests/leader_disk_lags.toml";
 
 /// Bugs that send a message or act on data before it is durable.
 const FSYNC_BUGS: &[BugCase] = &[
-    bug("ack_before_fsync", "fsync_before_ack", SWARM, 20).may_stop_node(),
-    bug("vote_before_fsync", "one_vote_per_term", VOTERS, 100),
-    bug("vote_not_persisted", "one_vote_per_term", VOTERS, 100),
-    bug("hardstate_without_sync", "one_vote_per_term", VOTERS, 100)
+    bug_case("ack_before_fsync", "fsync_before_ack", SWARM_SCENARIO, 20).may_stop_node(),
+    bug_case("vote_before_fsync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
+    bug_case("vote_not_persisted", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
+    bug_case("hardstate_without_sync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100)
         .may_also_fail(&["leader_completeness", "election_safety"]),
-    bug("request_before_fsync", "one_vote_per_term", VOTERS, 100),
-    bug("compact_before_snapshot_durable", "kernel", SWARM, 10),
+    bug_case("request_before_fsync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
+    bug_case("compact_before_snapshot_durable", "kernel", SWARM_SCENARIO, 10),
 ];
 
 /// If a leader counts its own entries before they are durable, the next leader may lack them.
 const LEADER_DISK_BUGS: &[BugCase] = &[
-    bug("own_log_before_fsync", "leader_completeness", LAGS, 20).may_also_fail(DIVERGED),
-    bug("own_log_before_fsync", "acked_durable", LAGS, 20).detected_earlier_by(&[
-        "leader_completeness",
-        "state_machine_safety",
-        "log_matching",
-        "commit_monotonic",
-        "converged",
-    ]),
+    bug_case("own_log_before_fsync", "leader_completeness", LEADER_DISK_LAG_SCENARIO, 20)
+        .may_also_fail(DIVERGENCE_CHECKS),
+    bug_case("own_log_before_fsync", "acked_durable", LEADER_DISK_LAG_SCENARIO, 20)
+        .detected_earlier_by(&[
+            "leader_completeness",
+            "state_machine_safety",
+            "log_matching",
+            "commit_monotonic",
+            "converged",
+        ]),
 ];
 
 /// Bugs that apply a command twice, or not at all.
 const SESSION_BUGS: &[BugCase] = &[
     // A command that is applied twice may also make the history non-linearizable.
-    bug("session_forgotten", "exactly_once", SWARM, 50).may_also_fail(&["linearizable"]),
-    bug("session_not_in_snapshot", "exactly_once", SWARM, 100)
+    bug_case("session_forgotten", "exactly_once", SWARM_SCENARIO, 50)
+        .may_also_fail(&["linearizable"]),
+    bug_case("session_not_in_snapshot", "exactly_once", SWARM_SCENARIO, 100)
         .may_also_fail(&["state_machine_safety"]),
 ];
 
 /// Bugs that acknowledge a batch before it is applied.
 const BATCH_BUGS: &[BugCase] =
-    &[bug("batch_acked_before_applied", "acked_durable", "sim/tests/stored.toml", 20)
-        .may_also_fail(DIVERGED)];
+    &[bug_case("batch_acked_before_applied", "acked_durable", "sim/tests/stored.toml", 20)
+        .may_also_fail(DIVERGENCE_CHECKS)];
 
 /// Bugs in deciding when a leader may serve reads without a quorum.
 const LEASE_BUGS: &[BugCase] = &[
-    bug("lease_from_ack", "lease_exclusive", MIXED, 100),
-    bug("lease_survives_transfer", "lease_exclusive", MIXED, 40),
-    bug("lease_never_ends", "lease_exclusive", MIXED, 40),
-    bug("lease_on_wall_clock", "lease_exclusive", MIXED, 100),
-    bug("lease_on_monotonic_clock", "lease_exclusive", "sim/tests/sleeping_leader.toml", 40),
-    bug("log_never_compacted", "wal_bounded", MIXED, 10),
-    bug("vote_right_after_boot", "lease_exclusive", "sim/tests/restarting_voter.toml", 100),
-    bug("read_without_quorum", "read_fresh", "sim/tests/stale_leader.toml", 60),
+    bug_case("lease_from_ack", "lease_exclusive", MIXED_SCENARIO, 100),
+    bug_case("lease_survives_transfer", "lease_exclusive", MIXED_SCENARIO, 40),
+    bug_case("lease_never_ends", "lease_exclusive", MIXED_SCENARIO, 40),
+    bug_case("lease_on_wall_clock", "lease_exclusive", MIXED_SCENARIO, 100),
+    bug_case("lease_on_monotonic_clock", "lease_exclusive", "sim/tests/sleeping_leader.toml", 40),
+    bug_case("log_never_compacted", "wal_bounded", MIXED_SCENARIO, 10),
+    bug_case("vote_right_after_boot", "lease_exclusive", "sim/tests/restarting_voter.toml", 100),
+    bug_case("read_without_quorum", "read_fresh", "sim/tests/stale_leader.toml", 60),
 ];
 
 #[test]
@@ -102,16 +107,16 @@ fn lease_bugs_are_caught() {
 #[test]
 fn lease_without_drift_allowance_is_caught() {
     let args = "sim/tests/drifting_leader.toml --seeds 0..20";
-    let failed_in = |line: &str| failed_checks("drifting_leader", line);
+    let failed_in = |line: &str| failed_checks_in_sweep("drifting_leader", line);
     assert!(failed_in(args).is_empty(), "no check should fail if `lease_drift` covers the drift");
     let too_small = failed_in(&format!("{args} --set lease_drift=0%"));
-    assert_eq!(too_small, only("lease_exclusive"));
+    assert_eq!(too_small, only_check("lease_exclusive"));
 }
 
 /// Returns the test cases of all tables.
-fn all_cases() -> impl Iterator<Item = &'static BugCase> {
+fn all_bug_cases() -> impl Iterator<Item = &'static BugCase> {
     let own = [FSYNC_BUGS, LEADER_DISK_BUGS, SESSION_BUGS, BATCH_BUGS, LEASE_BUGS];
-    let raft = plants_raft::TABLES;
+    let raft = plants_raft::RAFT_BUG_TABLES;
     let others = [
         plants_disk::DISK_BUGS,
         plants_grid::GRID_BUGS,
@@ -120,26 +125,26 @@ fn all_cases() -> impl Iterator<Item = &'static BugCase> {
         plants_members::MEMBERSHIP_BUGS,
         plants_net::CORRUPTION_BUGS,
     ];
-    let broker = plants_broker::TABLES;
+    let broker = plants_broker::BROKER_BUG_TABLES;
     let all = own.iter().chain(raft).chain(&others).chain(&broker);
     all.copied().flatten().collect::<Vec<_>>().into_iter()
 }
 
 #[test]
 fn every_injected_bug_has_a_test_case() {
-    let defined = store::PLANTS.iter().chain(broker::PLANTS).chain(grid::PLANTS);
+    let defined = store::INJECTED_BUGS.iter().chain(broker::PLANTS).chain(grid::INJECTED_BUGS);
     let defined = defined.map(|(name, _)| *name);
     let defined: BTreeSet<&str> = defined.filter(|name| !name.starts_with("neutral_")).collect();
-    let tested: BTreeSet<&str> = all_cases().map(|case| case.name).collect();
+    let tested: BTreeSet<&str> = all_bug_cases().map(|case| case.bug_name).collect();
     assert_eq!(tested, defined);
 }
 
 #[test]
 fn every_check_catches_some_injected_bug() {
     let must_hold = |kind| matches!(kind, Claim::Always | Claim::Eventually);
-    let checks = checks::words().into_iter().filter(|check| must_hold(check.claim));
+    let checks = checks::definitions().into_iter().filter(|check| must_hold(check.claim));
     let checks: BTreeSet<&str> = checks.map(|check| check.word).collect();
-    let mut covered: BTreeSet<&str> = all_cases().map(|case| case.check).collect();
+    let mut covered: BTreeSet<&str> = all_bug_cases().map(|case| case.catching_check).collect();
     // `littles_law` checks the clients' own metrics, which no bug in a node can make inconsistent.
     covered.insert("littles_law");
     // A client's command fails this check, not a node. See

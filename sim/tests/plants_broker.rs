@@ -4,22 +4,22 @@
 //! they catch a bug before any data is lost. Some bugs are tested again with those checks muted, to
 //! show the eventual damage: acknowledged records are lost, and the high watermark moves backwards.
 
-use crate::planted::{BugCase, assert_all_caught, bug};
+use crate::planted::{BugCase, assert_all_caught, bug_case};
 
-const SWARM: &str = "swarm_broker";
-const POWER: &str = "sim/tests/broker_power.toml";
-const EMPTIED: &str = "sim/tests/emptied_broker.toml";
-const RESTED: &str = "sim/tests/rested_log.toml";
-const JOINER: &str = "sim/tests/emptied_joiner.toml";
-const SPEAKER: &str = "sim/tests/emptied_speaker.toml";
-const READERS: &str = "sim/tests/readers.toml";
-const BRIEF: &str = "sim/tests/brief_logs.toml";
+const SWARM_SCENARIO: &str = "swarm_broker";
+const POWER_LOSS_SCENARIO: &str = "sim/tests/broker_power.toml";
+const WIPED_BROKER_SCENARIO: &str = "sim/tests/emptied_broker.toml";
+const TAIL_BIT_ROT_SCENARIO: &str = "sim/tests/rested_log.toml";
+const WIPED_JOINER_SCENARIO: &str = "sim/tests/emptied_joiner.toml";
+const STALE_FETCH_SCENARIO: &str = "sim/tests/emptied_speaker.toml";
+const CONSUMER_GROUP_SCENARIO: &str = "sim/tests/readers.toml";
+const SHORT_RETENTION_SCENARIO: &str = "sim/tests/brief_logs.toml";
 
 /// The checks that immediately detect an in-sync replica with missing records.
 const INCOMPLETE_REPLICA_CHECKS: &[&str] = &["consumer_below_high_watermark", "isr_rules"];
 /// The checks that may eventually fail once an incomplete replica becomes leader. A group whose
 /// offset is past the end of the log resets it, and commits a lower offset.
-const DATA_LOSS: &[&str] = &[
+const DATA_LOSS_CHECKS: &[&str] = &[
     "acked_never_lost",
     "commits_never_lost",
     "consumer_below_high_watermark",
@@ -42,60 +42,68 @@ const EARLY_LOSS_CHECKS: &[&str] = &[
 
 /// Bugs in ISR tracking, and premature acknowledgements.
 const REPLICATION_BUGS: &[BugCase] = &[
-    bug("acked_at_write", "consumer_below_high_watermark", SWARM, 10).may_also_fail(DATA_LOSS),
-    bug("all_means_min_isr", "isr_rules", SWARM, 10).may_also_fail(DATA_LOSS),
-    bug("watermark_is_furthest", "consumer_below_high_watermark", SWARM, 10)
-        .may_also_fail(DATA_LOSS),
-    bug("fetch_beyond_watermark", "consumer_below_high_watermark", SWARM, 10)
-        .may_also_fail(DATA_LOSS),
-    bug("follower_acks_before_sync", "consumer_below_high_watermark", SWARM, 10)
-        .may_also_fail(DATA_LOSS),
-    bug("unclean_elected", "isr_rules", SWARM, 20).may_also_fail(DATA_LOSS),
-    bug("min_isr_ignored", "isr_rules", SWARM, 20),
-    bug("joins_isr_early", "isr_rules", SWARM, 10).may_also_fail(DATA_LOSS),
+    bug_case("acked_at_write", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("all_means_min_isr", "isr_rules", SWARM_SCENARIO, 10).may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("watermark_is_furthest", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("fetch_beyond_watermark", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("follower_acks_before_sync", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("unclean_elected", "isr_rules", SWARM_SCENARIO, 20).may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("min_isr_ignored", "isr_rules", SWARM_SCENARIO, 20),
+    bug_case("joins_isr_early", "isr_rules", SWARM_SCENARIO, 10).may_also_fail(DATA_LOSS_CHECKS),
 ];
 
 /// Bugs tested for the data loss that they eventually cause.
 const DATA_LOSS_BUGS: &[BugCase] = &[
-    bug("acked_at_write", "acked_never_lost", POWER, 20)
+    bug_case("acked_at_write", "acked_never_lost", POWER_LOSS_SCENARIO, 20)
         .may_also_fail(&["idempotent_once"])
         .detected_earlier_by(EARLY_LOSS_CHECKS),
-    bug("isr_shrunk_locally", "high_watermark_monotonic", SWARM, 40)
-        .may_also_fail(DATA_LOSS)
+    bug_case("isr_shrunk_locally", "high_watermark_monotonic", SWARM_SCENARIO, 40)
+        .may_also_fail(DATA_LOSS_CHECKS)
         .detected_earlier_by(INCOMPLETE_REPLICA_CHECKS),
 ];
 
 /// Bugs in handling a broker that restarts with a damaged or empty disk. Losing that disk's data is
 /// not a violation, but failing to compensate for the loss is.
 const DAMAGED_DISK_BUGS: &[BugCase] = &[
-    bug("rests_unmarked", "acked_never_lost", RESTED, 40).may_also_fail(DATA_LOSS),
-    bug("emptied_in_sync", "acked_never_lost", EMPTIED, 10).may_also_fail(DATA_LOSS),
-    bug("emptied_in_sync", "acked_never_lost", JOINER, 10).may_also_fail(DATA_LOSS),
-    bug("registration_unchecked", "acked_never_lost", SPEAKER, 10).may_also_fail(DATA_LOSS),
+    bug_case("rests_unmarked", "acked_never_lost", TAIL_BIT_ROT_SCENARIO, 40)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("emptied_in_sync", "acked_never_lost", WIPED_BROKER_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("emptied_in_sync", "acked_never_lost", WIPED_JOINER_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("registration_unchecked", "acked_never_lost", STALE_FETCH_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
 ];
 
 /// Bugs in leader epochs and log truncation.
 const EPOCH_BUGS: &[BugCase] = &[
-    bug("truncates_to_watermark", "replicas_equal_below_high_watermark", SWARM, 20)
-        .may_also_fail(DATA_LOSS),
-    bug("epoch_unchecked", "replicas_equal_below_high_watermark", SWARM, 60)
-        .may_also_fail(DATA_LOSS),
-    bug("restart_keeps_epoch", "epoch_monotonic", SWARM, 10).may_also_fail(DATA_LOSS),
-    bug("restart_keeps_epoch", "offsets_unique_and_gapless", SWARM, 20)
-        .may_also_fail(DATA_LOSS)
+    bug_case("truncates_to_watermark", "replicas_equal_below_high_watermark", SWARM_SCENARIO, 20)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("epoch_unchecked", "replicas_equal_below_high_watermark", SWARM_SCENARIO, 60)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("restart_keeps_epoch", "epoch_monotonic", SWARM_SCENARIO, 10)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("restart_keeps_epoch", "offsets_unique_and_gapless", SWARM_SCENARIO, 20)
+        .may_also_fail(DATA_LOSS_CHECKS)
         .detected_earlier_by(&["epoch_monotonic"]),
-    bug("wait_outlives_epoch", "no_ack_after_epoch_end", SWARM, 60).may_also_fail(&["isr_rules"]),
+    bug_case("wait_outlives_epoch", "no_ack_after_epoch_end", SWARM_SCENARIO, 60)
+        .may_also_fail(&["isr_rules"]),
 ];
 
 /// Bugs in deduplicating retried batches.
 const PRODUCER_BUGS: &[BugCase] = &[
-    bug("window_of_one", "idempotent_once", SWARM, 10),
+    bug_case("window_of_one", "idempotent_once", SWARM_SCENARIO, 10),
     // A new leader without producer state accepts a later batch first, and then treats the earlier
     // one as a duplicate.
-    bug("producers_not_rebuilt", "idempotent_once", SWARM, 20).may_also_fail(&["acked_never_lost"]),
+    bug_case("producers_not_rebuilt", "idempotent_once", SWARM_SCENARIO, 20)
+        .may_also_fail(&["acked_never_lost"]),
     // A batch that is mistaken for another producer's duplicate is acknowledged with the offset of
     // that producer's batch.
-    bug("producer_id_reused", "idempotent_once", SWARM, 60)
+    bug_case("producer_id_reused", "idempotent_once", SWARM_SCENARIO, 60)
         .may_also_fail(&["acked_never_lost", "offsets_unique_and_gapless"]),
 ];
 
@@ -103,25 +111,26 @@ const PRODUCER_BUGS: &[BugCase] = &[
 const GROUP_BUGS: &[BugCase] = &[
     // Unassigned partitions are never read, and two members with the same partition overwrite each
     // other's offsets.
-    bug("part_of_leader", "one_owner_per_generation", READERS, 2)
+    bug_case("part_of_leader", "one_owner_per_generation", CONSUMER_GROUP_SCENARIO, 2)
         .may_also_fail(&["commits_never_lost", "group_settles"]),
-    bug("old_generation_commits", "old_generation_fenced", READERS, 4)
+    bug_case("old_generation_commits", "old_generation_fenced", CONSUMER_GROUP_SCENARIO, 4)
         .may_also_fail(&["commits_never_lost"]),
-    bug("commit_before_log", "commits_never_lost", READERS, 10)
+    bug_case("commit_before_log", "commits_never_lost", CONSUMER_GROUP_SCENARIO, 10)
         .may_also_fail(&["old_generation_fenced"]),
-    bug("offsets_read_anywhere", "commits_never_lost", READERS, 10),
-    bug("offset_one_ahead", "none_skipped", READERS, 2),
-    bug("silence_ignored", "group_settles", READERS, 10),
+    bug_case("offsets_read_anywhere", "commits_never_lost", CONSUMER_GROUP_SCENARIO, 10),
+    bug_case("offset_one_ahead", "none_skipped", CONSUMER_GROUP_SCENARIO, 2),
+    bug_case("silence_ignored", "group_settles", CONSUMER_GROUP_SCENARIO, 10),
 ];
 
 /// Bugs in retention.
 const RETENTION_BUGS: &[BugCase] = &[
-    bug("deleted_too_early", "deleted_stays_deleted", BRIEF, 20).may_also_fail(DATA_LOSS),
-    bug("deleted_comes_back", "deleted_stays_deleted", BRIEF, 40),
+    bug_case("deleted_too_early", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 20)
+        .may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("deleted_comes_back", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 40),
 ];
 
 /// All tables of broker bugs.
-pub const TABLES: [&[BugCase]; 7] = [
+pub const BROKER_BUG_TABLES: [&[BugCase]; 7] = [
     REPLICATION_BUGS,
     DATA_LOSS_BUGS,
     DAMAGED_DISK_BUGS,

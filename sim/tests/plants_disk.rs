@@ -6,25 +6,30 @@
 
 use std::collections::BTreeSet;
 
-use crate::planted::{BugCase, DIVERGED, assert_all_caught, bug, failed_checks};
+use crate::planted::{
+    BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case, failed_checks_in_sweep,
+};
 
-const FAILING: &str = "sim/tests/failing_disks.toml";
-const TORN: &str = "sim/tests/torn_everywhere.toml";
+const FAILING_DISKS_SCENARIO: &str = "sim/tests/failing_disks.toml";
+const TORN_WRITES_SCENARIO: &str = "sim/tests/torn_everywhere.toml";
 
 /// Bugs that treat data as durable or intact when it is not.
 pub const DISK_BUGS: &[BugCase] = &[
-    bug("sync_error_ignored", "fsync_before_ack", FAILING, 40).may_stop_node(),
+    bug_case("sync_error_ignored", "fsync_before_ack", FAILING_DISKS_SCENARIO, 40).may_stop_node(),
     // A node that continues with a truncated log may conflict with entries that it had committed,
     // and then stop.
-    bug("bad_record_ends_log", "recoverable_or_refuse", FAILING, 60)
-        .may_also_fail(DIVERGED)
+    bug_case("bad_record_ends_log", "recoverable_or_refuse", FAILING_DISKS_SCENARIO, 60)
+        .may_also_fail(DIVERGENCE_CHECKS)
         .may_stop_node(),
     // A corrupt body that fails to decode is never applied. One that decodes yields a different
     // value.
-    bug("torn_record_accepted", "converged", TORN, 60).may_also_fail(DIVERGED).may_stop_node(),
+    bug_case("torn_record_accepted", "converged", TORN_WRITES_SCENARIO, 60)
+        .may_also_fail(DIVERGENCE_CHECKS)
+        .may_stop_node(),
     // A later power loss leaves a hole in the log, or garbage in what was durable; the node refuses to start.
-    bug("recovery_trusts_fsync", "kernel", FAILING, 200).may_also_fail(DIVERGED),
-    bug("recovery_rewrites_tail", "kernel", "swarm_busy", 200),
+    bug_case("recovery_trusts_fsync", "kernel", FAILING_DISKS_SCENARIO, 200)
+        .may_also_fail(DIVERGENCE_CHECKS),
+    bug_case("recovery_rewrites_tail", "kernel", "swarm_busy", 200),
 ];
 
 #[test]
@@ -34,17 +39,20 @@ fn disk_bugs_are_caught() {
 
 #[test]
 fn correct_node_passes_with_failing_disks_and_torn_writes() {
-    for (name, scenario) in [("failing", FAILING), ("torn", TORN)] {
-        assert_eq!(failed_checks(name, &format!("{scenario} --seeds 0..40")), BTreeSet::new());
+    for (name, scenario) in [("failing", FAILING_DISKS_SCENARIO), ("torn", TORN_WRITES_SCENARIO)] {
+        assert_eq!(
+            failed_checks_in_sweep(name, &format!("{scenario} --seeds 0..40")),
+            BTreeSet::new()
+        );
     }
 }
 
 #[test]
 fn correct_node_fails_only_if_disks_may_lose_fsynced_data() {
     let args = "sim/tests/forgetful_disks.toml --seeds 0..60";
-    let spared = failed_checks("spared", &format!("{args} --set atlas.forgets=0"));
+    let spared = failed_checks_in_sweep("spared", &format!("{args} --set atlas.forgets=0"));
     assert_eq!(spared, BTreeSet::new(), "with `forgets=0`, no host should lose fsynced data");
-    let caught = failed_checks("forgot", args);
+    let caught = failed_checks_in_sweep("forgot", args);
     assert!(!caught.is_empty(), "no check failed, although two of three voters lose fsynced data");
     assert!(
         !caught.contains("recoverable_or_refuse"),

@@ -3,16 +3,16 @@
 //! detects the first. `read_fresh` also detects the other two, as soon as the response arrives, and
 //! the final read-back reveals the missed delete.
 
-use crate::planted::{BugCase, assert_all_caught, bug};
+use crate::planted::{BugCase, assert_all_caught, bug_case};
 
-const SCENARIO: &str = "sim/tests/judged.toml";
+const SCENARIO_PATH: &str = "sim/tests/judged.toml";
 
 /// Bugs that make the history non-linearizable.
 pub const LINEARIZABILITY_BUGS: &[BugCase] = &[
-    bug("cas_blind", "linearizable", SCENARIO, 10),
-    bug("delete_forgotten", "linearizable", SCENARIO, 10)
+    bug_case("cas_blind", "linearizable", SCENARIO_PATH, 10),
+    bug_case("delete_forgotten", "linearizable", SCENARIO_PATH, 10)
         .detected_earlier_by(&["read_fresh", "acked_durable"]),
-    bug("stale_get", "linearizable", SCENARIO, 20).detected_earlier_by(&["read_fresh"]),
+    bug_case("stale_get", "linearizable", SCENARIO_PATH, 20).detected_earlier_by(&["read_fresh"]),
 ];
 
 #[test]

@@ -2,13 +2,13 @@
 //! logs and leases follow only in some seeds, so they are tested separately with those two checks
 //! muted.
 
-use crate::planted::{BugCase, assert_all_caught, bug};
+use crate::planted::{BugCase, assert_all_caught, bug_case};
 
-const SCENARIO: &str = "sim/tests/members.toml";
+const SCENARIO_PATH: &str = "sim/tests/members.toml";
 /// The checks that detect the root cause.
 const ROOT_CAUSE_CHECKS: &[&str] = &["config_agreed", "one_change_at_a_time"];
 /// The checks that may fail once a node uses an invalid quorum.
-const INVALID_QUORUM: &[&str] = &[
+const INVALID_QUORUM_CHECKS: &[&str] = &[
     "config_agreed",
     "election_safety",
     "leader_within",
@@ -24,23 +24,26 @@ const INVALID_QUORUM: &[&str] = &[
 
 /// Bugs that apply a membership change incorrectly.
 pub const MEMBERSHIP_BUGS: &[BugCase] = &[
-    bug("config_applied_when_appended", "config_agreed", SCENARIO, 10)
-        .may_also_fail(INVALID_QUORUM),
-    bug("second_change_while_pending", "one_change_at_a_time", SCENARIO, 20)
-        .may_also_fail(INVALID_QUORUM),
-    bug("joint_skipped", "config_agreed", SCENARIO, 10).may_also_fail(INVALID_QUORUM),
-    bug("removed_still_votes", "config_agreed", SCENARIO, 10).may_also_fail(INVALID_QUORUM),
-    bug("learner_counts", "leader_completeness", SCENARIO, 200).may_also_fail(INVALID_QUORUM),
+    bug_case("config_applied_when_appended", "config_agreed", SCENARIO_PATH, 10)
+        .may_also_fail(INVALID_QUORUM_CHECKS),
+    bug_case("second_change_while_pending", "one_change_at_a_time", SCENARIO_PATH, 20)
+        .may_also_fail(INVALID_QUORUM_CHECKS),
+    bug_case("joint_skipped", "config_agreed", SCENARIO_PATH, 10)
+        .may_also_fail(INVALID_QUORUM_CHECKS),
+    bug_case("removed_still_votes", "config_agreed", SCENARIO_PATH, 10)
+        .may_also_fail(INVALID_QUORUM_CHECKS),
+    bug_case("learner_counts", "leader_completeness", SCENARIO_PATH, 200)
+        .may_also_fail(INVALID_QUORUM_CHECKS),
 ];
 
 /// Membership bugs tested for their effects, with the root cause checks muted.
-const CONSEQUENCES: &[BugCase] = &[
-    bug("config_applied_when_appended", "leader_completeness", SCENARIO, 200)
+const MEMBERSHIP_EFFECT_BUGS: &[BugCase] = &[
+    bug_case("config_applied_when_appended", "leader_completeness", SCENARIO_PATH, 200)
         .detected_earlier_by(ROOT_CAUSE_CHECKS)
-        .may_also_fail(INVALID_QUORUM),
-    bug("removed_still_votes", "leader_completeness", SCENARIO, 60)
+        .may_also_fail(INVALID_QUORUM_CHECKS),
+    bug_case("removed_still_votes", "leader_completeness", SCENARIO_PATH, 60)
         .detected_earlier_by(ROOT_CAUSE_CHECKS)
-        .may_also_fail(INVALID_QUORUM),
+        .may_also_fail(INVALID_QUORUM_CHECKS),
 ];
 
 #[test]
@@ -50,5 +53,5 @@ fn membership_change_bugs_are_caught() {
 
 #[test]
 fn effects_of_invalid_quorums_are_caught() {
-    assert_all_caught(CONSEQUENCES);
+    assert_all_caught(MEMBERSHIP_EFFECT_BUGS);
 }

@@ -2,12 +2,12 @@
 //! verification. The effect depends on which bytes are corrupted. Most often, a node rejects its
 //! own log at the next boot.
 
-use crate::planted::{BugCase, DIVERGED, assert_all_caught, bug};
+use crate::planted::{BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case};
 
 /// Bugs that accept a corrupt message.
 pub const CORRUPTION_BUGS: &[BugCase] =
-    &[bug("frame_unchecked", "log_matching", "sim/tests/damaged_frames.toml", 60)
-        .may_also_fail(DIVERGED)
+    &[bug_case("frame_unchecked", "log_matching", "sim/tests/damaged_frames.toml", 60)
+        .may_also_fail(DIVERGENCE_CHECKS)
         .may_stop_node()];
 
 #[test]

@@ -7,16 +7,16 @@
 //!
 //! This file also tests five harmless changes, which must not fail any check.
 
-use crate::planted::{BugCase, DIVERGED, assert_all_caught, bug};
+use crate::planted::{BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case};
 use crate::program;
 
-const SWARM: &str = "swarm";
-const LAGGING: &str = "swarm_lagging";
-const CONTESTED: &str = "sim/tests/contested.toml";
-const LATE: &str = "sim/tests/late_followers.toml";
+const SWARM_SCENARIO: &str = "swarm";
+const LAGGING_SCENARIO: &str = "swarm_lagging";
+const CONTESTED_VOTE_SCENARIO: &str = "sim/tests/contested.toml";
+const LATE_FOLLOWERS_SCENARIO: &str = "sim/tests/late_followers.toml";
 
 /// All tables of Raft bugs, grouped by topic.
-pub const TABLES: &[&[BugCase]] = &[
+pub const RAFT_BUG_TABLES: &[&[BugCase]] = &[
     VOTE_BUGS,
     LOG_BUGS,
     APPLY_BUGS,
@@ -28,57 +28,70 @@ pub const TABLES: &[&[BugCase]] = &[
 
 /// The checks that also fail without a leader: replicas cannot converge, and clients cannot read
 /// back their writes.
-const LEADERLESS: &[&str] = &["converged", "acked_durable"];
+const LEADERLESS_CHECKS: &[&str] = &["converged", "acked_durable"];
 
 const VOTE_BUGS: &[BugCase] = &[
-    bug("candidate_votes_again", "one_vote_per_term", SWARM, 20),
-    bug("vote_for_stale_log", "leader_completeness", SWARM, 20)
+    bug_case("candidate_votes_again", "one_vote_per_term", SWARM_SCENARIO, 20),
+    bug_case("vote_for_stale_log", "leader_completeness", SWARM_SCENARIO, 20)
         .may_also_fail(&["commit_monotonic"]),
-    bug("vote_outlives_term", "leader_within", SWARM, 10).may_also_fail(LEADERLESS),
-    bug("request_renews_promise", "leader_within", SWARM, 150).may_also_fail(LEADERLESS),
+    bug_case("vote_outlives_term", "leader_within", SWARM_SCENARIO, 10)
+        .may_also_fail(LEADERLESS_CHECKS),
+    bug_case("request_renews_promise", "leader_within", SWARM_SCENARIO, 150)
+        .may_also_fail(LEADERLESS_CHECKS),
 ];
 
 const LOG_BUGS: &[BugCase] = &[
-    bug("append_without_match", "log_matching", SWARM, 60).may_also_fail(DIVERGED),
-    bug("replaced_end_returns", "replaced_stays_gone", LAGGING, 100),
-    bug("rejection_ignored", "converged", SWARM, 10).may_also_fail(&["acked_durable"]),
-    bug("heartbeat_commit_unchecked", "commit_monotonic", SWARM, 20).may_also_fail(DIVERGED),
-    bug("commit_goes_back", "commit_monotonic", SWARM, 10).may_stop_node(),
-    bug("old_entries_restamped", "leader_append_only", "swarm", 20),
-    bug("quorum_too_small", "leader_completeness", SWARM, 40),
+    bug_case("append_without_match", "log_matching", SWARM_SCENARIO, 60)
+        .may_also_fail(DIVERGENCE_CHECKS),
+    bug_case("replaced_end_returns", "replaced_stays_gone", LAGGING_SCENARIO, 100),
+    bug_case("rejection_ignored", "converged", SWARM_SCENARIO, 10)
+        .may_also_fail(&["acked_durable"]),
+    bug_case("heartbeat_commit_unchecked", "commit_monotonic", SWARM_SCENARIO, 20)
+        .may_also_fail(DIVERGENCE_CHECKS),
+    bug_case("commit_goes_back", "commit_monotonic", SWARM_SCENARIO, 10).may_stop_node(),
+    bug_case("old_entries_restamped", "leader_append_only", "swarm", 20),
+    bug_case("quorum_too_small", "leader_completeness", SWARM_SCENARIO, 40),
 ];
 
-const STATE: &str = "state_machine_safety";
+const STATE_MACHINE_CHECK: &str = "state_machine_safety";
 const APPLY_BUGS: &[BugCase] = &[
-    bug("log_end_taken_for_committed", STATE, SWARM, 60).may_also_fail(DIVERGED),
-    bug("uncommitted_applied", STATE, SWARM, 10).may_also_fail(DIVERGED).may_stop_node(),
-    bug("applied_forgotten", STATE, SWARM, 10),
-    bug("snapshot_mark_too_late", STATE, SWARM, 20).may_also_fail(&["exactly_once"]),
-    bug("session_expires_by_own_clock", STATE, SWARM, 10),
-    bug("answer_by_index_alone", "read_fresh", SWARM, 60).may_also_fail(&["acked_durable"]),
+    bug_case("log_end_taken_for_committed", STATE_MACHINE_CHECK, SWARM_SCENARIO, 60)
+        .may_also_fail(DIVERGENCE_CHECKS),
+    bug_case("uncommitted_applied", STATE_MACHINE_CHECK, SWARM_SCENARIO, 10)
+        .may_also_fail(DIVERGENCE_CHECKS)
+        .may_stop_node(),
+    bug_case("applied_forgotten", STATE_MACHINE_CHECK, SWARM_SCENARIO, 10),
+    bug_case("snapshot_mark_too_late", STATE_MACHINE_CHECK, SWARM_SCENARIO, 20)
+        .may_also_fail(&["exactly_once"]),
+    bug_case("session_expires_by_own_clock", STATE_MACHINE_CHECK, SWARM_SCENARIO, 10),
+    bug_case("answer_by_index_alone", "read_fresh", SWARM_SCENARIO, 60)
+        .may_also_fail(&["acked_durable"]),
 ];
 
 const ELECTION_BUGS: &[BugCase] = &[
-    bug("refusal_counts_as_vote", "election_safety", CONTESTED, 20).may_also_fail(DIVERGED),
-    bug("stale_grant_counts", "election_safety", CONTESTED, 100)
+    bug_case("refusal_counts_as_vote", "election_safety", CONTESTED_VOTE_SCENARIO, 20)
+        .may_also_fail(DIVERGENCE_CHECKS),
+    bug_case("stale_grant_counts", "election_safety", CONTESTED_VOTE_SCENARIO, 100)
         .may_also_fail(&["leader_completeness"]),
-    bug("candidate_waits_for_ever", "leader_within", CONTESTED, 20).may_also_fail(&["converged"]),
+    bug_case("candidate_waits_for_ever", "leader_within", CONTESTED_VOTE_SCENARIO, 20)
+        .may_also_fail(&["converged"]),
 ];
 
 const SNAPSHOT_BUGS: &[BugCase] = &[
-    bug("snapshot_never_reported", "converged", LATE, 20),
-    bug("snapshot_installed_before_durable", "kernel", LATE, 60),
-    bug("log_compacted_to_applied", "kernel", LATE, 40),
+    bug_case("snapshot_never_reported", "converged", LATE_FOLLOWERS_SCENARIO, 20),
+    bug_case("snapshot_installed_before_durable", "kernel", LATE_FOLLOWERS_SCENARIO, 60),
+    bug_case("log_compacted_to_applied", "kernel", LATE_FOLLOWERS_SCENARIO, 40),
 ];
 
 const DELTA_SNAPSHOT_BUGS: &[BugCase] = &[
-    bug("delta_skips_removed", STATE, "sim/tests/deltas.toml", 20).may_also_fail(DIVERGED),
-    bug("delta_base_forgotten", "kernel", "sim/tests/deltas.toml", 20),
+    bug_case("delta_skips_removed", STATE_MACHINE_CHECK, "sim/tests/deltas.toml", 20)
+        .may_also_fail(DIVERGENCE_CHECKS),
+    bug_case("delta_base_forgotten", "kernel", "sim/tests/deltas.toml", 20),
 ];
 
 const READ_BUGS: &[BugCase] = &[
-    bug("read_before_own_term", "read_fresh", "sim/tests/new_leaders.toml", 10),
-    bug("read_before_applied", "read_fresh", LAGGING, 40),
+    bug_case("read_before_own_term", "read_fresh", "sim/tests/new_leaders.toml", 10),
+    bug_case("read_before_applied", "read_fresh", LAGGING_SCENARIO, 40),
 ];
 
 #[test]
@@ -121,9 +134,9 @@ fn stale_read_bugs_are_caught() {
 #[test]
 fn harmless_changes_fail_no_check() {
     let sweep = |change: &str| -> Vec<(String, String)> {
-        let out = program::scratch(&format!("neutral{change}")).display().to_string();
+        let out = program::scratch_dir(&format!("neutral{change}")).display().to_string();
         let change = if change.is_empty() { String::new() } else { format!(" --plant {change}") };
-        let seeds = program::json(&format!("sweep swarm --seeds 0..20{change} --out {out}"));
+        let seeds = program::run_json(&format!("sweep swarm --seeds 0..20{change} --out {out}"));
         let field = |o: &serde_json::Value, key: &str| o[key].as_str().map(str::to_string);
         seeds.iter().filter_map(|o| Some((field(o, "verdict")?, field(o, "digest")?))).collect()
     };

@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use kernel::doc::{Doc, Value};
+use kernel::doc::{RawValue, TomlDoc};
 use kernel::library::Library;
 use kernel::registry::Registry;
 
 use crate::tank;
 
 /// Settings that are cited as origins, and their default values.
-const DEFAULTS: [(&str, &str); 6] = [
+const CITED_DEFAULTS: [(&str, &str); 6] = [
     ("dirty_expire_centisecs", "30s"),
     ("tcp_wmem", "4MiB"),
     ("M_MMAP_THRESHOLD", "128KiB"),
@@ -21,15 +21,15 @@ const DEFAULTS: [(&str, &str); 6] = [
 ];
 
 /// Returns every constant of every profile, as [profile, name, value, origin].
-fn constants() -> Vec<[String; 4]> {
-    let registry: &'static Registry = kernel::run::leak(tank::registry());
-    let library = Library::find(registry);
+fn all_profile_constants() -> Vec<[String; 4]> {
+    let registry: &'static Registry = kernel::run::leak(tank::builtin_registry());
+    let library = Library::discover(registry);
     let mut all = Vec::new();
     for profile in library.profile_names() {
         let doc = library.profile(&profile).unwrap_or_else(|e| panic!("{profile}: {e:?}"));
         let names = doc.keys().filter_map(|key| key.strip_suffix(".value"));
         all.extend(names.map(|name| {
-            let field = |part: &str| text(&doc, &format!("{name}.{part}"));
+            let field = |part: &str| string_value(&doc, &format!("{name}.{part}"));
             let short = name.trim_start_matches("profile.").to_string();
             [profile.clone(), short, field("value"), field("origin")]
         }));
@@ -37,9 +37,9 @@ fn constants() -> Vec<[String; 4]> {
     all
 }
 
-fn text(doc: &Doc, key: &str) -> String {
+fn string_value(doc: &TomlDoc, key: &str) -> String {
     match doc.get(key).map(|item| &item.value) {
-        Some(Value::One(text)) => text.clone(),
+        Some(RawValue::One(text)) => text.clone(),
         other => panic!("{key}: {other:?}"),
     }
 }
@@ -47,7 +47,7 @@ fn text(doc: &Doc, key: &str) -> String {
 #[test]
 fn same_origin_implies_same_value() {
     let mut values: BTreeMap<(String, String), (String, String)> = BTreeMap::new();
-    for [profile, name, value, origin] in constants() {
+    for [profile, name, value, origin] in all_profile_constants() {
         // A chosen value has no external source, and the other origin refers to another constant in
         // the same file.
         if origin.starts_with("A choice") || origin == "The limit of the process." {
@@ -62,8 +62,8 @@ fn same_origin_implies_same_value() {
 
 #[test]
 fn constants_based_on_a_setting_have_its_default() {
-    for (setting, default) in DEFAULTS {
-        let all = constants();
+    for (setting, default) in CITED_DEFAULTS {
+        let all = all_profile_constants();
         let named: Vec<_> = all.iter().filter(|[.., origin]| origin.contains(setting)).collect();
         assert!(!named.is_empty(), "no constant is based on {setting}");
         for [profile, name, value, _] in named {

@@ -1,4 +1,4 @@
-//! Helpers that run the `wavetank` binary in the project root, with the environment variables that
+//! Helpers that run the `run_wavetank` binary in the project root, with the environment variables that
 //! affect it removed, and read its output as text or JSON lines. Scratch directories are under
 //! target/tmp. Golden files are in sim/tests/golden; update them with `sim/regenerate`, never by
 //! hand.
@@ -14,7 +14,7 @@ use crate::update;
 
 /// Reports that a test skips something because a tool is missing. Under `.ci/run`, which sets
 /// `CI_REQUIRE_TOOLS`, it fails the test instead.
-pub fn skip(reason: &str) {
+pub fn report_skipped(reason: &str) {
     assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "CI may not skip this: {reason}");
     let thread = std::thread::current();
     let line = format!("SKIPPED  {}: {reason}\n", thread.name().unwrap_or("a test"));
@@ -23,12 +23,12 @@ pub fn skip(reason: &str) {
 }
 
 /// The project's root directory.
-pub fn root() -> &'static Path {
+pub fn project_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns a command that runs `wavetank` with `arguments` in `dir`.
-pub fn command<S: AsRef<str>>(dir: &Path, arguments: &[S]) -> Command {
+/// Returns a command that runs `run_wavetank` with `arguments` in `dir`.
+pub fn wavetank_command<S: AsRef<str>>(dir: &Path, arguments: &[S]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_wavetank"));
     command.args(arguments.iter().map(AsRef::as_ref)).current_dir(dir);
     command.env_remove("GITHUB_ACTIONS").env_remove("GITHUB_STEP_SUMMARY");
@@ -39,9 +39,9 @@ pub fn command<S: AsRef<str>>(dir: &Path, arguments: &[S]) -> Command {
 /// Builds an example program and returns its path. Cargo builds examples for a full test run, but
 /// not for a single test target. Without `--workspace`, half of the dependencies would get
 /// different features and be rebuilt.
-pub fn example(name: &str) -> PathBuf {
+pub fn build_example(name: &str) -> PathBuf {
     let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--quiet", "--workspace", "--example", name]).current_dir(root());
+    build.args(["build", "--quiet", "--workspace", "--example", name]).current_dir(project_root());
     if !cfg!(debug_assertions) {
         build.arg("--release");
     }
@@ -55,14 +55,16 @@ pub fn example(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Runs `wavetank` in the project root.
-pub fn wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
-    command(root(), arguments).output().expect("the program was built with the tests")
+/// Runs `run_wavetank` in the project root.
+pub fn run_wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
+    wavetank_command(project_root(), arguments)
+        .output()
+        .expect("the program was built with the tests")
 }
 
-/// Asserts that `wavetank` exits with `code` and that its stderr contains `expected`.
+/// Asserts that `run_wavetank` exits with `code` and that its stderr contains `expected`.
 pub fn assert_exits_with(arguments: &[&str], code: i32, expected: &str) {
-    let output = wavetank(arguments);
+    let output = run_wavetank(arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.code() == Some(code) && stderr.contains(expected),
@@ -71,29 +73,29 @@ pub fn assert_exits_with(arguments: &[&str], code: i32, expected: &str) {
 }
 
 /// Runs the command line with `--format json`, and returns the parsed output.
-pub fn json(line: &str) -> Vec<Value> {
+pub fn run_json(line: &str) -> Vec<Value> {
     let arguments: Vec<&str> = line.split_whitespace().chain(["--format", "json"]).collect();
-    let output = wavetank(&arguments);
-    let lines = json_lines(&output.stdout);
+    let output = run_wavetank(&arguments);
+    let lines = parse_json_lines(&output.stdout);
     assert!(!lines.is_empty(), "{line}: {output:?}");
     lines
 }
 
 /// Runs `wavetank run` with the arguments in `line`, and returns the JSON result.
-pub fn run(line: &str) -> Value {
-    let mut lines = json(&format!("run {line} --no-cure --trace off"));
+pub fn run_scenario(line: &str) -> Value {
+    let mut lines = run_json(&format!("run {line} --no-cure --trace off"));
     assert_eq!(lines.len(), 1, "{line}");
     lines.remove(0)
 }
 
 /// Parses one JSON value per line.
-pub fn json_lines(bytes: &[u8]) -> Vec<Value> {
+pub fn parse_json_lines(bytes: &[u8]) -> Vec<Value> {
     let text = std::str::from_utf8(bytes).expect("UTF-8");
     text.lines().map(|l| serde_json::from_str(l).unwrap_or_else(|e| panic!("{e}: {l}"))).collect()
 }
 
 /// Creates an empty scratch directory for a test.
-pub fn scratch(name: &str) -> PathBuf {
+pub fn scratch_dir(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     if dir.exists() {
         fs::remove_dir_all(&dir).expect("a scratch directory can be removed");
@@ -103,10 +105,10 @@ pub fn scratch(name: &str) -> PathBuf {
 }
 
 /// Compares `text` with a golden file, or writes the file in update mode.
-pub fn golden(file: &str, text: &str) {
-    update::require_marker("golden");
-    let path = root().join("sim/tests/golden").join(file);
-    if update::enabled() {
+pub fn assert_golden(file: &str, text: &str) {
+    update::assert_test_name_contains("golden");
+    let path = project_root().join("sim/tests/golden").join(file);
+    if update::is_update_mode() {
         fs::write(&path, text).expect("a golden file can be written");
         return;
     }
@@ -124,7 +126,7 @@ pub fn golden(file: &str, text: &str) {
             "sim/tests/golden/{file}:{line}\n- {}\n+ {}\n{}",
             expected.unwrap_or("(end of file)"),
             actual.unwrap_or("(end of output)"),
-            update::HINT
+            update::REGENERATE_HINT
         );
     }
 }

@@ -8,10 +8,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::program::{scratch, skip, wavetank};
+use crate::program::{report_skipped, run_wavetank, scratch_dir};
 
 /// Returns the path of the `conform` example, which exercises common syscalls.
-fn conform() -> PathBuf {
+fn conform_example_path() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     tests.parent().and_then(|deps| deps.parent()).unwrap().join("examples/conform")
 }
@@ -26,13 +26,13 @@ pub fn tool_works(probe: &[&str]) -> bool {
         Ok(output) => format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)),
         Err(error) => error.to_string(),
     };
-    skip(&format!("`{}` failed: {}", probe.join(" "), error.trim()));
+    report_skipped(&format!("`{}` failed: {}", probe.join(" "), error.trim()));
     false
 }
 
 /// Writes a scenario with one idle host and one client that runs `command` once. Returns its path.
-fn scenario(name: &str, command: &str, more: &str) -> String {
-    let path = scratch(name).join("scenario.toml");
+fn write_scenario(name: &str, command: &str, more: &str) -> String {
+    let path = scratch_dir(name).join("scenario.toml");
     let text = format!(
         "title = \"test\"\nprofile = \"ssd_lan\"\nduration = \"60s\"\n[cluster]\nhosts = 1\n\
          program = [\"sleep\", \"1000000\"]\n[[workload]]\nkind = \"program\"\nrun = '''{command}'''\n\
@@ -44,7 +44,7 @@ fn scenario(name: &str, command: &str, more: &str) -> String {
 
 /// Runs the scenario, and returns the lines that the client printed during the load phase.
 fn client_output(path: &str, seed: &str) -> Vec<String> {
-    let output = wavetank(&["run", path, "--seed", seed, "--trace", "full"]);
+    let output = run_wavetank(&["run", path, "--seed", seed, "--trace", "full"]);
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{stdout}");
     let lines = stdout.lines().skip_while(|line| !line.starts_with("  trace"));
@@ -66,13 +66,13 @@ fn client_output(path: &str, seed: &str) -> Vec<String> {
 /// Asserts that a program prints the same on a simulated host as on the real machine, and at least
 /// `min_lines` lines.
 fn assert_matches_native(name: &str, program: &[&str], min_lines: usize) {
-    let dir = scratch(name);
+    let dir = scratch_dir(name);
     let real = Command::new(program[0]).args(&program[1..]).current_dir(&dir).output().unwrap();
     assert!(real.status.success(), "{real:?}");
     let real: Vec<String> =
         String::from_utf8(real.stdout).unwrap().lines().map(|l| l.trim_end().into()).collect();
     assert!(real.len() >= min_lines, "{real:?}");
-    let path = scenario(&format!("{name}_simulated"), &program.join(" "), "");
+    let path = write_scenario(&format!("{name}_simulated"), &program.join(" "), "");
     for seed in ["1", "2", "3"] {
         assert_eq!(client_output(&path, seed), real, "seed {seed}");
     }
@@ -80,7 +80,7 @@ fn assert_matches_native(name: &str, program: &[&str], min_lines: usize) {
 
 #[test]
 fn common_syscalls_match_the_real_kernel() {
-    assert_matches_native("conform", &[&conform().display().to_string()], 60);
+    assert_matches_native("conform", &[&conform_example_path().display().to_string()], 60);
 }
 
 #[test]
@@ -94,13 +94,13 @@ fn rare_syscalls_match_the_real_kernel() {
 
 #[test]
 fn spinning_thread_is_preempted() {
-    let path = scenario("spins", &format!("{} spins", conform().display()), "");
+    let path = write_scenario("spins", &format!("{} spins", conform_example_path().display()), "");
     assert_eq!(client_output(&path, "1"), ["seen"]);
 }
 
 #[test]
 fn nothing_reaches_the_real_machine() {
-    let dir = scratch("leaves_nothing");
+    let dir = scratch_dir("leaves_nothing");
     let file = dir.join("written");
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let number = port.local_addr().unwrap().port();
@@ -112,7 +112,7 @@ fn nothing_reaches_the_real_machine() {
         file.display()
     );
     fs::write(&script, text).unwrap();
-    let path = scenario("leaves_nothing_scenario", &format!("bash {}", script.display()), "");
+    let path = write_scenario("leaves_nothing_scenario", &format!("bash {}", script.display()), "");
     let printed = client_output(&path, "1").join("\n");
     assert!(
         printed.contains("written") && printed.contains("kept") && printed.contains("nobody"),
@@ -126,11 +126,11 @@ fn nothing_reaches_the_real_machine() {
 fn seed_determines_all_randomness_that_a_program_sees() {
     let script =
         "sh -c 'head -c 8 /dev/urandom | od; date +%N; echo $$; ls -i / | head -3; mktemp -u'";
-    let path = scenario("repeats", script, "");
+    let path = write_scenario("repeats", script, "");
     let first = client_output(&path, "1");
     assert_eq!(client_output(&path, "1"), first);
     assert_ne!(client_output(&path, "2"), first);
-    let verified = wavetank(&["verify", &path, "--seeds", "0..3"]);
+    let verified = run_wavetank(&["verify", &path, "--seeds", "0..3"]);
     assert!(verified.status.success(), "{verified:?}");
 }
 
@@ -141,8 +141,8 @@ fn unsupported_syscall_does_not_pass() {
     }
     // Syscall 179 is `quotactl`, which simulated hosts do not support.
     let call = "import ctypes; ctypes.CDLL(None).syscall(179, 0, 0, 0, 0)";
-    let path = scenario("unanswered", &format!("python3 -c '{call}'"), "");
-    let output = wavetank(&["run", &path, "--seed", "1"]);
+    let path = write_scenario("unanswered", &format!("python3 -c '{call}'"), "");
+    let output = run_wavetank(&["run", &path, "--seed", "1"]);
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(6), "{stdout}");
     assert!(stdout.contains("makes the unsupported syscall `quotactl`"), "{stdout}");
@@ -151,10 +151,11 @@ fn unsupported_syscall_does_not_pass() {
 #[test]
 fn command_must_succeed_after_the_heal() {
     // The command may fail during the load phase.
-    let path = scenario("fails_early", "sh -c 'test $WAVETANK_PHASE = after'", "min_acks = 0\n");
-    assert!(wavetank(&["run", &path, "--seed", "1"]).status.success());
-    let path = scenario("fails", "sh -c 'test $WAVETANK_PHASE = load'", "");
-    let output = wavetank(&["run", &path, "--seed", "1"]);
+    let path =
+        write_scenario("fails_early", "sh -c 'test $WAVETANK_PHASE = after'", "min_acks = 0\n");
+    assert!(run_wavetank(&["run", &path, "--seed", "1"]).status.success());
+    let path = write_scenario("fails", "sh -c 'test $WAVETANK_PHASE = load'", "");
+    let output = run_wavetank(&["run", &path, "--seed", "1"]);
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(1), "{stdout}");
     assert!(stdout.contains("fails on c1 with exit code 1"), "{stdout}");
@@ -162,7 +163,7 @@ fn command_must_succeed_after_the_heal() {
 
 #[test]
 fn program_that_cannot_run_is_rejected_before_the_run() {
-    let dir = scratch("refused");
+    let dir = scratch_dir("refused");
     let [text, script] = ["notes.txt", "script"].map(|name| dir.join(name));
     fs::write(&text, "not a program").unwrap();
     fs::set_permissions(&text, fs::Permissions::from_mode(0o755)).unwrap();
@@ -173,7 +174,7 @@ fn program_that_cannot_run_is_rejected_before_the_run() {
         (text.display().to_string(), "is neither a Linux executable nor a script"),
         (script.display().to_string(), "is not executable; run `chmod +x "),
     ] {
-        let output = wavetank(&["storm", "--speaks", "redis", "--port", "1", "--", &program]);
+        let output = run_wavetank(&["storm", "--speaks", "redis", "--port", "1", "--", &program]);
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert!(stderr.contains(expected), "{stderr}");
         assert_eq!(output.status.code(), Some(65), "{stderr}");
@@ -181,14 +182,18 @@ fn program_that_cannot_run_is_rejected_before_the_run() {
 }
 
 /// The ring buffer holds a whole trace, so a busy machine does not drop events.
-const PERF_TRACE: [&str; 4] = ["perf", "trace", "--mmap-pages", "16M"];
+const PERF_TRACE_COMMAND: [&str; 4] = ["perf", "trace", "--mmap-pages", "16M"];
 
 /// Runs `command` in `directory` under `perf trace`. Returns its stdout, and each syscall with the
 /// name of the thread that made it.
-fn kernel_trace(directory: &Path, command: &[&str]) -> (String, Vec<(String, String)>) {
+fn trace_syscalls(directory: &Path, command: &[&str]) -> (String, Vec<(String, String)>) {
     let trace = directory.join("trace");
-    let mut perf = Command::new(PERF_TRACE[0]);
-    perf.args(&PERF_TRACE[1..]).arg("--output").arg(&trace).args(command).current_dir(directory);
+    let mut perf = Command::new(PERF_TRACE_COMMAND[0]);
+    perf.args(&PERF_TRACE_COMMAND[1..])
+        .arg("--output")
+        .arg(&trace)
+        .args(command)
+        .current_dir(directory);
     let output = perf.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let text = String::from_utf8_lossy(&fs::read(&trace).unwrap()).into_owned();
@@ -214,19 +219,20 @@ fn modifies_file(call: &str) -> bool {
 
 #[test]
 fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
-    if !tool_works(&[&PERF_TRACE[..], &["true"]].concat()) {
+    if !tool_works(&[&PERF_TRACE_COMMAND[..], &["true"]].concat()) {
         return;
     }
-    let program = conform().display().to_string();
+    let program = conform_example_path().display().to_string();
 
     // Positive control: outside the simulator, the trace must show both kinds of syscall.
-    let (_, native) = kernel_trace(&scratch("trace_native"), &[&program]);
+    let (_, native) = trace_syscalls(&scratch_dir("trace_native"), &[&program]);
     assert!(native.iter().any(|(_, call)| uses_socket(call)), "perf traced no socket syscall");
     assert!(native.iter().any(|(_, call)| modifies_file(call)), "perf traced no file change");
 
-    let path = scenario("traced", &program, "");
+    let path = write_scenario("traced", &program, "");
     let binary = env!("CARGO_BIN_EXE_wavetank");
-    let (stdout, calls) = kernel_trace(&scratch("trace"), &[binary, "run", &path, "--seed", "1"]);
+    let (stdout, calls) =
+        trace_syscalls(&scratch_dir("trace"), &[binary, "run", &path, "--seed", "1"]);
     assert!(stdout.contains("PASS"), "{stdout}");
     let is_simulator = |thread: &str| thread.starts_with("wavetank") || thread.starts_with("seed ");
     assert!(

@@ -8,15 +8,17 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::program::{json, json_lines, root, run, scratch, wavetank};
+use crate::program::{
+    parse_json_lines, project_root, run_json, run_scenario, run_wavetank, scratch_dir,
+};
 use crate::seeds;
 
-fn sample(name: &str) -> PathBuf {
-    root().join("sim/tests/released").join(name)
+fn released_sample_path(name: &str) -> PathBuf {
+    project_root().join("sim/tests/released").join(name)
 }
 
 /// Returns a plan's faults, without the data that survived power losses, which depends on the code.
-fn faults(path: &Path) -> Vec<String> {
+fn read_plan_faults(path: &Path) -> Vec<String> {
     let text = fs::read_to_string(path).unwrap();
     let lines = text.split("[[fired]]\n").skip(1);
     lines.map(|l| l.split("[[").next().expect("a line").trim().to_string()).collect()
@@ -24,13 +26,13 @@ fn faults(path: &Path) -> Vec<String> {
 
 #[test]
 fn plans_replay_fault_by_fault() {
-    let plan = sample("plan.toml");
-    let replay_path = scratch("released").join("again.toml");
+    let plan = released_sample_path("plan.toml");
+    let replay_path = scratch_dir("released").join("again.toml");
     let plan = plan.display();
     let keep_arg = replay_path.display();
-    json(&format!("run swarm --plan {plan} --no-cure --keep-plan {keep_arg}"));
-    let expected = faults(&sample("plan.toml"));
-    let replayed = faults(&replay_path);
+    run_json(&format!("run swarm --plan {plan} --no-cure --keep-plan {keep_arg}"));
+    let expected = read_plan_faults(&released_sample_path("plan.toml"));
+    let replayed = read_plan_faults(&replay_path);
     assert!(expected.len() == 8 && replayed == expected, "{replayed:#?}");
 }
 
@@ -38,11 +40,13 @@ fn plans_replay_fault_by_fault() {
 /// other random choices.
 #[test]
 fn released_shrunk_plan_fails_in_some_seed() {
-    let line =
-        format!("swarm --plan {} --plant candidate_votes_again", sample("kept.toml").display());
-    assert_eq!(run(&line)["seed"], 1, "the plan should supply the seed");
-    seeds::find("released_plan_fails", 0..3000, |seed| {
-        let outcome = run(&format!("{line} --seed {seed}"));
+    let line = format!(
+        "swarm --plan {} --plant candidate_votes_again",
+        released_sample_path("kept.toml").display()
+    );
+    assert_eq!(run_scenario(&line)["seed"], 1, "the plan should supply the seed");
+    seeds::seed_with_property("released_plan_fails", 0..3000, |seed| {
+        let outcome = run_scenario(&format!("{line} --seed {seed}"));
         outcome["class"] == "safety" && outcome["violations"][0]["check"] == "one_vote_per_term"
     });
 }
@@ -50,22 +54,22 @@ fn released_shrunk_plan_fails_in_some_seed() {
 /// Results from another build are read and summarised, but never mixed with this build's results.
 #[test]
 fn released_sweep_is_fully_summarised() {
-    let dir = scratch("released-sweep");
+    let dir = scratch_dir("released-sweep");
     let old = dir.join("old");
     let new = dir.join("new");
     fs::create_dir(&old).unwrap();
     for file in ["envelope.json", "results.jsonl"] {
-        fs::copy(sample("sweep").join(file), old.join(file)).unwrap();
+        fs::copy(released_sample_path("sweep").join(file), old.join(file)).unwrap();
     }
     let written = fs::read(old.join("results.jsonl")).unwrap();
     let [from, to] = [&old, &new].map(|dir| dir.display().to_string());
-    let output = wavetank(&["merge", &from, "--out", &to, "--format", "json"]);
+    let output = run_wavetank(&["merge", &from, "--out", &to, "--format", "json"]);
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(
         output.status.success() && stderr.contains("another build of this program"),
         "{stderr}"
     );
-    let mut lines = json_lines(&output.stdout);
+    let mut lines = parse_json_lines(&output.stdout);
     let summary = lines.pop().expect("a summary");
     assert_eq!(
         (&summary["summary"]["seeds"], &summary["summary"]["failed"]),
@@ -80,10 +84,10 @@ fn released_sweep_is_fully_summarised() {
 
     let resume = |seeds: &str| {
         let line = ["sweep", "leader_crash", "--seeds", seeds, "--resume", "--out", &from];
-        wavetank(&[&line[..], &["--format", "json"]].concat())
+        run_wavetank(&[&line[..], &["--format", "json"]].concat())
     };
     let output = resume("0..3");
-    let mut resumed = json_lines(&output.stdout);
+    let mut resumed = parse_json_lines(&output.stdout);
     let summary = resumed.pop().expect("a summary");
     assert!(output.status.success() && resumed == lines, "{summary}");
     assert_eq!(summary["summary"]["other_build"], true);
@@ -102,7 +106,7 @@ fn released_sweep_is_fully_summarised() {
 
 #[test]
 fn released_histories_keep_their_verdicts() {
-    let lines = json(&format!("judge {}", sample("histories.jsonl").display()));
+    let lines = run_json(&format!("judge {}", released_sample_path("histories.jsonl").display()));
     let verdicts: Vec<&Value> = lines.iter().map(|line| &line["verdict"]).collect();
     let [good, bad] = ["linearizable", "violated"];
     assert_eq!(verdicts, [bad, good, good, bad, good, good, good]);

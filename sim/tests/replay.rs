@@ -11,16 +11,18 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::program::{golden, json, root, run, scratch, wavetank};
+use crate::program::{
+    assert_golden, project_root, run_json, run_scenario, run_wavetank, scratch_dir,
+};
 use crate::seeds;
 
-const SCENARIO: &str = "snapshot_starves_heartbeat";
+const SCENARIO_NAME: &str = "snapshot_starves_heartbeat";
 
 /// Runs a sweep and returns the JSON result of each seed.
-fn sweep(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
-    let out = scratch(&format!("replay-{scenario}-{jobs}"));
+fn sweep_results(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
+    let out = scratch_dir(&format!("replay-{scenario}-{jobs}"));
     let line = format!("sweep {scenario} --seeds {seeds} --jobs {jobs} --out {}", out.display());
-    let mut lines = json(&line);
+    let mut lines = run_json(&line);
     let summary = lines.pop().expect("a summary");
     assert_eq!(summary["summary"]["seeds"], lines.len() as u64, "{summary}");
     let with_seed = |line: Value| (line["seed"].as_u64().expect("a seed"), line);
@@ -29,10 +31,10 @@ fn sweep(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value> {
 
 #[test]
 fn seed_has_the_same_digest_alone_repeated_and_in_sweeps() {
-    let alone = run(&format!("{SCENARIO} --seed 7"));
-    assert_eq!(run(&format!("{SCENARIO} --seed 7")), alone);
-    let one = sweep(SCENARIO, "0..10", 1);
-    let two = sweep(SCENARIO, "0..10", 2);
+    let alone = run_scenario(&format!("{SCENARIO_NAME} --seed 7"));
+    assert_eq!(run_scenario(&format!("{SCENARIO_NAME} --seed 7")), alone);
+    let one = sweep_results(SCENARIO_NAME, "0..10", 1);
+    let two = sweep_results(SCENARIO_NAME, "0..10", 2);
     assert_eq!(one.len(), 10);
     assert_eq!(one, two);
     assert_eq!(one[&7], alone);
@@ -43,18 +45,18 @@ fn seed_has_the_same_digest_alone_repeated_and_in_sweeps() {
 /// The run times of a swarm's seeds vary widely, so two jobs finish them out of order.
 #[test]
 fn seed_is_independent_of_earlier_runs() {
-    let swept = sweep("swarm", "20..32", 2);
+    let swept = sweep_results("swarm", "20..32", 2);
     for seed in [31, 24, 20, 27] {
-        assert_eq!(swept[&seed], run(&format!("swarm --seed {seed}")));
+        assert_eq!(swept[&seed], run_scenario(&format!("swarm --seed {seed}")));
     }
 }
 
 /// Returns the `n`th recorded seed in which one power loss hits several hosts.
-fn multi_host_power_loss(n: u64) -> u64 {
-    let plan = scratch("replay-power-loss").join("plan.toml");
+fn multi_host_power_loss_seed(n: u64) -> u64 {
+    let plan = scratch_dir("replay-power-loss").join("plan.toml");
     let candidates = n * 1000..(n + 1) * 1000;
-    seeds::find(&format!("multi_host_power_loss_{n}"), candidates, |seed| {
-        run(&format!("swarm --seed {seed} --keep-plan {}", plan.display()));
+    seeds::seed_with_property(&format!("multi_host_power_loss_{n}"), candidates, |seed| {
+        run_scenario(&format!("swarm --seed {seed} --keep-plan {}", plan.display()));
         let text = fs::read_to_string(&plan).expect("a plan");
         let mut losses = text.split("kind = \"power_loss\"\nhosts = [").skip(1);
         losses.any(|rest| rest.lines().next().is_some_and(|hosts| hosts.contains(',')))
@@ -63,19 +65,19 @@ fn multi_host_power_loss(n: u64) -> u64 {
 
 #[test]
 fn saved_plan_replays_the_same_faults_in_some_seeds() {
-    let dir = scratch("replay-plan");
+    let dir = scratch_dir("replay-plan");
     let mut fired_count = 0;
-    let several_hosts = [1, 2, 3].map(multi_host_power_loss);
+    let several_hosts = [1, 2, 3].map(multi_host_power_loss_seed);
     for seed in (0..8).chain(several_hosts) {
         let saved = dir.join("kept.toml");
         let again = dir.join("again.toml");
         let plan = saved.display();
         let keep = again.display();
-        let original = run(&format!("swarm --seed {seed} --keep-plan {plan}"));
+        let original = run_scenario(&format!("swarm --seed {seed} --keep-plan {plan}"));
         // A plan records its seed, so omit `--seed` once.
         let seed_flag =
             if seed == several_hosts[1] { String::new() } else { format!("--seed {seed} ") };
-        let replayed = run(&format!("swarm {seed_flag}--plan {plan} --keep-plan {keep}"));
+        let replayed = run_scenario(&format!("swarm {seed_flag}--plan {plan} --keep-plan {keep}"));
         let read = |path| fs::read_to_string(path).expect("a plan");
         let saved = read(saved);
         let again = read(again);
@@ -95,7 +97,7 @@ fn saved_plan_replays_the_same_faults_in_some_seeds() {
 /// or 3 arrays of records. In full, such a scenario takes gigabytes, or a minute in a debug build.
 /// The full results are in `results/`, which CI also compares.
 fn shortening_options(scenario: &str) -> &str {
-    let shown = wavetank(&["show", scenario]).stdout;
+    let shown = run_wavetank(&["show", scenario]).stdout;
     let shown = String::from_utf8(shown).expect("UTF-8");
     let value =
         |key| shown.lines().find_map(|l| l.trim().strip_prefix(key)?.split_whitespace().next());
@@ -109,7 +111,7 @@ fn shortening_options(scenario: &str) -> &str {
 
 #[test]
 fn every_build_and_machine_has_the_golden_digests() {
-    let entries = fs::read_dir(root().join("sim/scenarios")).unwrap();
+    let entries = fs::read_dir(project_root().join("sim/scenarios")).unwrap();
     let mut names: Vec<String> = entries
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.is_file())
@@ -119,8 +121,8 @@ fn every_build_and_machine_has_the_golden_digests() {
     let mut text = String::from("# scenario, seed, digest; written by sim/regenerate\n");
     for name in names {
         let set = shortening_options(&name);
-        let digest = &run(&format!("{name} --seed 7{set}"))["digest"];
+        let digest = &run_scenario(&format!("{name} --seed 7{set}"))["digest"];
         text += &format!("{name} 7 {}{set}\n", digest.as_str().expect("a digest"));
     }
-    golden("digests.txt", &text);
+    assert_golden("digests.txt", &text);
 }

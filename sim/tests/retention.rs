@@ -3,20 +3,20 @@
 //! days delete nothing.
 
 use crate::planted::failed_checks_by_seed;
-use crate::program::wavetank;
+use crate::program::run_wavetank;
 
-const FILE: &str = "sim/tests/brief_logs.toml";
+const SCENARIO_PATH: &str = "sim/tests/brief_logs.toml";
 
 #[test]
 fn retained_records_are_intact() {
-    let failed = failed_checks_by_seed("retention", &format!("{FILE} --seeds 0..40"));
+    let failed = failed_checks_by_seed("retention", &format!("{SCENARIO_PATH} --seeds 0..40"));
     assert!(failed.is_empty(), "{failed:?}");
 }
 
 /// Returns the trace lines in which a broker reports a new log start offset.
 fn log_start_changes(line: &str) -> Vec<String> {
-    let arguments = format!("run {FILE} --trace full {line}");
-    let output = wavetank(&arguments.split(' ').collect::<Vec<_>>());
+    let arguments = format!("run {SCENARIO_PATH} --trace full {line}");
+    let output = run_wavetank(&arguments.split(' ').collect::<Vec<_>>());
     assert!(output.status.success(), "{line}: {output:?}");
     let text = String::from_utf8(output.stdout).expect("UTF-8");
     text.lines().filter(|line| line.contains(" now starts at offset ")).map(String::from).collect()

@@ -15,42 +15,44 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::program::{command, example, json_lines, root, scratch, wavetank};
+use crate::program::{
+    build_example, parse_json_lines, project_root, run_wavetank, scratch_dir, wavetank_command,
+};
 
-const SCENARIO: &str = "sim/examples/mortal.toml";
+const MORTAL_SCENARIO: &str = "sim/examples/mortal.toml";
 
 /// Returns a command for the `mortal` example, which is built on first use.
-fn mortal() -> Command {
-    static BUILT: OnceLock<PathBuf> = OnceLock::new();
-    let path = BUILT.get_or_init(|| example("mortal"));
+fn mortal_example_command() -> Command {
+    static BINARY_PATH: OnceLock<PathBuf> = OnceLock::new();
+    let path = BINARY_PATH.get_or_init(|| build_example("mortal"));
     let mut command = Command::new(path);
-    command.current_dir(root()).env_remove("MADSIM_TEST_SEED").env("NO_COLOR", "1");
+    command.current_dir(project_root()).env_remove("MADSIM_TEST_SEED").env("NO_COLOR", "1");
     command
 }
 
 /// The parsed output of a sweep, with the results keyed by seed.
 struct SweepOutput {
-    code: Option<i32>,
-    seeds: BTreeMap<u64, Value>,
+    exit_code: Option<i32>,
+    results_by_seed: BTreeMap<u64, Value>,
     summary: Value,
     stderr: String,
 }
 
 fn parse_sweep(output: &Output) -> SweepOutput {
-    let mut lines = json_lines(&output.stdout);
+    let mut lines = parse_json_lines(&output.stdout);
     let summary = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["summary"].take();
     let order: Vec<u64> = lines.iter().map(|line| line["seed"].as_u64().unwrap()).collect();
     assert!(order.is_sorted(), "seeds should be printed in order: {order:?}");
-    let seeds = order.into_iter().zip(lines).collect();
+    let results_by_seed = order.into_iter().zip(lines).collect();
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    SweepOutput { code: output.status.code(), seeds, summary, stderr }
+    SweepOutput { exit_code: output.status.code(), results_by_seed, summary, stderr }
 }
 
-fn sweep(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
-    let out = scratch(dir_name).display().to_string();
-    let mark = scratch(&format!("{dir_name}-mark")).join("mark");
-    let mut command = mortal();
-    command.args(["sweep", SCENARIO, "--seeds", seeds, "--format", "json", "--out", &out]);
+fn run_mortal_sweep(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
+    let out = scratch_dir(dir_name).display().to_string();
+    let mark = scratch_dir(&format!("{dir_name}-mark")).join("mark");
+    let mut command = mortal_example_command();
+    command.args(["sweep", MORTAL_SCENARIO, "--seeds", seeds, "--format", "json", "--out", &out]);
     parse_sweep(
         &command.args(more).env("MORTAL_MARK", mark).output().expect("the example was built"),
     )
@@ -58,24 +60,30 @@ fn sweep(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
 
 /// Returns the result of each seed without an injected bug. A sweep with `aborts` shows which of
 /// these seeds are fatal.
-fn baseline() -> &'static BTreeMap<u64, Value> {
-    static BASELINE: OnceLock<BTreeMap<u64, Value>> = OnceLock::new();
-    BASELINE.get_or_init(|| {
-        let output = sweep("runner-sound", "0..30", &[]);
-        assert_eq!((output.code, output.seeds.len()), (Some(0), 30), "{}", output.stderr);
-        output.seeds
+fn bug_free_results() -> &'static BTreeMap<u64, Value> {
+    static BUG_FREE_RESULTS: OnceLock<BTreeMap<u64, Value>> = OnceLock::new();
+    BUG_FREE_RESULTS.get_or_init(|| {
+        let output = run_mortal_sweep("runner-sound", "0..30", &[]);
+        assert_eq!(
+            (output.exit_code, output.results_by_seed.len()),
+            (Some(0), 30),
+            "{}",
+            output.stderr
+        );
+        output.results_by_seed
     })
 }
 
-/// Uses the `wavetank` binary, because the example has a different allocator.
+/// Uses the `run_wavetank` binary, because the example has a different allocator.
 #[test]
 fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
     let classes = |scenario: &str, seeds: &str| {
-        let out = scratch(&format!("runner-least-{scenario}")).display().to_string();
+        let out = scratch_dir(&format!("runner-least-{scenario}")).display().to_string();
         let line = ["sweep", scenario, "--seeds", seeds, "--memory=64MiB", "--out", &out];
-        let run =
-            parse_sweep(&crate::program::wavetank(&[&line[..], &["--format", "json"]].concat()));
-        run.seeds.into_values().map(|mut seed| seed["class"].take()).collect::<Vec<_>>()
+        let run = parse_sweep(&crate::program::run_wavetank(
+            &[&line[..], &["--format", "json"]].concat(),
+        ));
+        run.results_by_seed.into_values().map(|mut seed| seed["class"].take()).collect::<Vec<_>>()
     };
     assert_eq!(classes("swarm", "0..8"), [const { Value::Null }; 8]);
     assert_eq!(classes("interval_bloats_json_log", "0..1"), ["memory"]);
@@ -95,13 +103,13 @@ fn seed_that_kills_its_worker_fails_alone() {
         let arguments = [&["--plant", bug], more].concat();
         // Each hanging seed takes two seconds.
         let seeds = if bug == "hangs" { "0..9" } else { "0..30" };
-        let run = sweep(&format!("runner-{bug}"), seeds, &arguments);
-        assert_eq!(run.code, Some(8), "{bug}: {}", run.stderr);
+        let run = run_mortal_sweep(&format!("runner-{bug}"), seeds, &arguments);
+        assert_eq!(run.exit_code, Some(8), "{bug}: {}", run.stderr);
         let lost: Vec<u64> =
-            run.seeds.values().filter(|l| l["class"] == class).map(seed_of).collect();
+            run.results_by_seed.values().filter(|l| l["class"] == class).map(seed_of).collect();
         assert!(!lost.is_empty(), "{bug}: {}", run.summary);
         assert_eq!(run.summary["failed"], lost.len(), "{bug}");
-        for (seed, line) in &run.seeds {
+        for (seed, line) in &run.results_by_seed {
             if lost.contains(seed) {
                 assert_eq!(line["verdict"], "fail", "{bug}");
                 let text = line["violations"][0]["text"].as_str().unwrap();
@@ -109,7 +117,7 @@ fn seed_that_kills_its_worker_fails_alone() {
             } else {
                 assert_eq!(
                     Some(line),
-                    baseline().get(seed),
+                    bug_free_results().get(seed),
                     "{bug}: an unrelated seed was affected"
                 );
             }
@@ -131,30 +139,31 @@ fn seed_of(line: &Value) -> u64 {
 
 #[test]
 fn single_worker_death_does_not_affect_results() {
-    let run = sweep("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
-    assert_eq!(run.code, Some(0), "{}", run.stderr);
+    let run = run_mortal_sweep("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
+    assert_eq!(run.exit_code, Some(0), "{}", run.stderr);
     assert_eq!(run.stderr.matches("(signal 6: SIGABRT); retrying once").count(), 1);
-    assert_eq!(&run.seeds, baseline());
+    assert_eq!(&run.results_by_seed, bug_free_results());
 }
 
 #[test]
 fn node_stdout_does_not_corrupt_results() {
-    let run = sweep("runner-prints", "0..30", &["--plant", "prints"]);
-    assert_eq!(run.code, Some(0), "{}", run.stderr);
-    assert_eq!(&run.seeds, baseline());
+    let run = run_mortal_sweep("runner-prints", "0..30", &["--plant", "prints"]);
+    assert_eq!(run.exit_code, Some(0), "{}", run.stderr);
+    assert_eq!(&run.results_by_seed, bug_free_results());
     assert!(run.stderr.contains("half a line"), "{}", run.stderr);
 }
 
 #[test]
 fn differing_runs_are_flaky_and_both_digests_are_reported() {
-    let run = sweep("runner-flaky", "0..200", &["--plant", "counts"]);
-    assert_eq!(run.code, Some(4), "{}", run.stderr);
-    let flaky: Vec<&Value> = run.seeds.values().filter(|l| l["verdict"] == "flaky").collect();
+    let run = run_mortal_sweep("runner-flaky", "0..200", &["--plant", "counts"]);
+    assert_eq!(run.exit_code, Some(4), "{}", run.stderr);
+    let flaky: Vec<&Value> =
+        run.results_by_seed.values().filter(|l| l["verdict"] == "flaky").collect();
     assert!(!flaky.is_empty() && run.summary["flaky"] == flaky.len(), "{}", run.summary);
     for line in &flaky {
         assert_eq!((&line["again"], &line["class"]), (&"differs".into(), &"nondeterminism".into()));
     }
-    let rerun_count = run.seeds.values().filter(|l| l["again"].is_string()).count();
+    let rerun_count = run.results_by_seed.values().filter(|l| l["again"].is_string()).count();
     assert!(
         (3..=25).contains(&rerun_count),
         "about one in twenty of 200 seeds should run twice, not {rerun_count}"
@@ -163,8 +172,17 @@ fn differing_runs_are_flaky_and_both_digests_are_reported() {
     let text = flaky[0]["violations"][0]["text"].as_str().unwrap();
     let first: String = flaky[0]["digest"].as_str().unwrap().chars().take(12).collect();
     assert!(text.contains("two digests") && text.contains(&first), "{text}");
-    let output = mortal()
-        .args(["sweep", SCENARIO, "--seeds", "0..200", "--plant", "counts", "--resume", "--out"])
+    let output = mortal_example_command()
+        .args([
+            "sweep",
+            MORTAL_SCENARIO,
+            "--seeds",
+            "0..200",
+            "--plant",
+            "counts",
+            "--resume",
+            "--out",
+        ])
         .arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("runner-flaky"))
         .output()
         .unwrap();
@@ -174,52 +192,54 @@ fn differing_runs_are_flaky_and_both_digests_are_reported() {
 
 #[test]
 fn failing_seeds_are_run_twice() {
-    let out = scratch("runner-twice");
+    let out = scratch_dir("runner-twice");
     let arguments = ["sweep", "swarm", "--plant", "ack_before_fsync", "--seeds", "0..6"];
     let out = out.display().to_string();
-    let run =
-        parse_sweep(&wavetank(&[&arguments[..], &["--format", "json", "--out", &out]].concat()));
-    let failed: Vec<&Value> = run.seeds.values().filter(|l| l["verdict"] == "fail").collect();
+    let run = parse_sweep(&run_wavetank(
+        &[&arguments[..], &["--format", "json", "--out", &out]].concat(),
+    ));
+    let failed: Vec<&Value> =
+        run.results_by_seed.values().filter(|l| l["verdict"] == "fail").collect();
     assert!(!failed.is_empty() && failed.iter().all(|l| l["again"] == "same"), "{failed:?}");
 }
 
-fn rounds() -> usize {
+fn interrupt_round_count() -> usize {
     std::env::var("WAVETANK_INTERRUPTS").map_or(4, |n| n.parse().expect("a number"))
 }
 
 /// Returns a seed range large enough that every round has unfinished seeds.
-fn seeds() -> String {
-    format!("0..{}", 40.max(rounds() * 15))
+fn interrupt_seed_range() -> String {
+    format!("0..{}", 40.max(interrupt_round_count() * 15))
 }
 
-fn swarm(out: &Path, more: &[&str]) -> Command {
-    let seeds = seeds();
+fn swarm_sweep_command(out: &Path, more: &[&str]) -> Command {
+    let seeds = interrupt_seed_range();
     let out = out.display().to_string();
     let fixed = ["sweep", "swarm", "--seeds", &seeds, "--jobs", "2", "--out", &out];
-    command(root(), &[&fixed[..], more].concat())
+    wavetank_command(project_root(), &[&fixed[..], more].concat())
 }
 
-fn results(out: &Path) -> Vec<u8> {
+fn read_results_file(out: &Path) -> Vec<u8> {
     fs::read(out.join("results.jsonl")).unwrap_or_default()
 }
 
 fn result_count(out: &Path) -> usize {
-    results(out).iter().filter(|b| **b == b'\n').count()
+    read_results_file(out).iter().filter(|b| **b == b'\n').count()
 }
 
 /// Returns the results file of an uninterrupted sweep.
-fn reference_results() -> &'static Vec<u8> {
-    static REFERENCE: OnceLock<Vec<u8>> = OnceLock::new();
-    REFERENCE.get_or_init(|| {
-        let out = scratch("runner-whole");
-        let output = swarm(&out, &[]).output().unwrap();
+fn uninterrupted_results() -> &'static Vec<u8> {
+    static UNINTERRUPTED_RESULTS: OnceLock<Vec<u8>> = OnceLock::new();
+    UNINTERRUPTED_RESULTS.get_or_init(|| {
+        let out = scratch_dir("runner-whole");
+        let output = swarm_sweep_command(&out, &[]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        results(&out)
+        read_results_file(&out)
     })
 }
 
 /// Returns the pids of the children of `parent`.
-fn children(parent: u32) -> Vec<u32> {
+fn child_pids(parent: u32) -> Vec<u32> {
     let tasks = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
     let lists = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
     let lists: Vec<String> = lists.collect();
@@ -247,12 +267,12 @@ fn wait_until(child: &mut Child, mut condition: impl FnMut() -> bool) {
 fn interrupt_sweep(out: &Path, round: usize) -> bool {
     let before = result_count(out);
     let pause = Duration::from_millis(37 * (round as u64 % 7));
-    let mut sweep = swarm(out, &[]);
+    let mut sweep = swarm_sweep_command(out, &[]);
     let mut child =
         sweep.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the sweep starts");
     wait_until(&mut child, || result_count(out) > before);
     sleep(pause);
-    let workers = children(child.id());
+    let workers = child_pids(child.id());
     match round % 3 {
         0 => send_signal("-INT", child.id()),
         1 => send_signal("-KILL", child.id()),
@@ -283,17 +303,18 @@ fn is_alive(pid: u32) -> bool {
 
 #[test]
 fn repeatedly_interrupted_sweep_matches_an_uninterrupted_one() {
-    let out = scratch("runner-ended");
-    let interrupted = (0..rounds()).filter(|round| interrupt_sweep(&out, *round)).count();
+    let out = scratch_dir("runner-ended");
+    let interrupted =
+        (0..interrupt_round_count()).filter(|round| interrupt_sweep(&out, *round)).count();
     assert!(
-        interrupted >= rounds().div_ceil(2),
+        interrupted >= interrupt_round_count().div_ceil(2),
         "only {interrupted} of {} rounds interrupted the sweep",
-        rounds()
+        interrupt_round_count()
     );
-    let output = swarm(&out, &["--resume"]).output().unwrap();
+    let output = swarm_sweep_command(&out, &["--resume"]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(
-        results(&out) == *reference_results(),
+        read_results_file(&out) == *uninterrupted_results(),
         "the resumed and uninterrupted sweeps stored different results"
     );
 }
@@ -302,24 +323,25 @@ fn repeatedly_interrupted_sweep_matches_an_uninterrupted_one() {
 fn merged_shards_equal_the_full_sweep() {
     let shards: Vec<PathBuf> = (1..=3)
         .map(|number| {
-            let out = scratch(&format!("runner-shard{number}"));
-            let output = swarm(&out, &["--shard", &format!("{number}/3")]).output().unwrap();
+            let out = scratch_dir(&format!("runner-shard{number}"));
+            let output =
+                swarm_sweep_command(&out, &["--shard", &format!("{number}/3")]).output().unwrap();
             assert!(output.status.success(), "{output:?}");
             out
         })
         .collect();
     let merge = |name: &str, dirs: &[&PathBuf]| {
-        let out = scratch(name);
+        let out = scratch_dir(name);
         let dirs = dirs.iter().map(|dir| dir.display().to_string());
         let mut arguments = vec!["merge".to_string()];
         arguments.extend(dirs.chain(["--out".to_string(), out.display().to_string()]));
-        (wavetank(&arguments), out)
+        (run_wavetank(&arguments), out)
     };
     let [one, two, three] = &shards[..] else { panic!("three shards") };
     let (output, out) = merge("runner-merged", &[two, three, one, two]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert!(
-        results(&out) == *reference_results(),
+        read_results_file(&out) == *uninterrupted_results(),
         "the merged results differ from those of the full sweep"
     );
     let body = |text: &[u8]| {
@@ -338,7 +360,7 @@ fn merged_shards_equal_the_full_sweep() {
             },
         )
     };
-    let full_sweep = swarm(&scratch("runner-whole-told"), &[]).output().unwrap();
+    let full_sweep = swarm_sweep_command(&scratch_dir("runner-whole-told"), &[]).output().unwrap();
     assert_eq!(body(&output.stdout), body(&full_sweep.stdout), "the summaries should be equal");
 
     let (output, _) = merge("runner-partial", &[one, two]);
@@ -346,14 +368,14 @@ fn merged_shards_equal_the_full_sweep() {
     assert_eq!(output.status.code(), Some(6), "{report}");
     assert!(report.contains(" seeds are missing: 2, 5, 8, 11"), "{report}");
 
-    let (output, _) = merge("runner-strangers", &[one, &scratch("runner-nothing")]);
+    let (output, _) = merge("runner-strangers", &[one, &scratch_dir("runner-nothing")]);
     assert_eq!(output.status.code(), Some(65), "{output:?}");
 }
 
 #[test]
 fn resume_requires_an_existing_sweep() {
-    let out = scratch("runner-resume").join("none");
-    let output = swarm(&out, &["--resume"]).output().unwrap();
+    let out = scratch_dir("runner-resume").join("none");
+    let output = swarm_sweep_command(&out, &["--resume"]).output().unwrap();
     assert_eq!(output.status.code(), Some(65), "{output:?}");
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(text.contains("there is no sweep to resume") && !out.exists(), "{text}");
@@ -362,29 +384,30 @@ fn resume_requires_an_existing_sweep() {
 /// A file size limit simulates a full disk: a write stores what fits and then fails.
 #[test]
 fn full_disk_stops_the_sweep_and_keeps_written_results() {
-    let out = scratch("runner-full");
+    let out = scratch_dir("runner-full");
     let line = format!(
         "trap '' XFSZ; ulimit -f 16; exec {} sweep swarm --seeds {} --jobs 2 --out {}",
         env!("CARGO_BIN_EXE_wavetank"),
-        seeds(),
+        interrupt_seed_range(),
         out.display()
     );
-    let output = Command::new("bash").args(["-c", &line]).current_dir(root()).output().unwrap();
+    let output =
+        Command::new("bash").args(["-c", &line]).current_dir(project_root()).output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(74), "{output:?}");
     let saved = result_count(&out);
-    let total = seeds().trim_start_matches("0..").to_string();
+    let total = interrupt_seed_range().trim_start_matches("0..").to_string();
     let expected = format!("{saved} of {total} seeds are saved");
     assert!(saved > 0 && text.contains(&expected), "{saved}: {text}");
-    assert_eq!(results(&out).last(), Some(&b'\n'), "the results end with a partial line");
-    let output = swarm(&out, &["--resume"]).output().unwrap();
+    assert_eq!(read_results_file(&out).last(), Some(&b'\n'), "the results end with a partial line");
+    let output = swarm_sweep_command(&out, &["--resume"]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() && text.contains(&format!("{saved} of {total} seeds")),
         "{text}"
     );
     assert!(
-        results(&out) == *reference_results(),
+        read_results_file(&out) == *uninterrupted_results(),
         "the resumed and uninterrupted sweeps stored different results"
     );
 }

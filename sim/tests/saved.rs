@@ -5,10 +5,10 @@
 use std::fs;
 use std::path::Path;
 
-use crate::program::{command, root, scratch};
+use crate::program::{project_root, scratch_dir, wavetank_command};
 
 /// Returns `text` in each encoding, as (name, bytes).
-fn encodings(text: &str) -> [(&'static str, Vec<u8>); 5] {
+fn in_each_encoding(text: &str) -> [(&'static str, Vec<u8>); 5] {
     let utf16 = |bytes: fn(u16) -> [u8; 2]| {
         std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
     };
@@ -25,19 +25,19 @@ fn encodings(text: &str) -> [(&'static str, Vec<u8>); 5] {
 /// encoding of `varied_file`.
 fn assert_encoding_independent(name: &str, files: &[(&str, &str)], varied_file: &str, line: &str) {
     let mut first = None;
-    for index in 0..encodings("").len() {
-        let dir = scratch(&format!("saved-{name}"));
+    for index in 0..in_each_encoding("").len() {
+        let dir = scratch_dir(&format!("saved-{name}"));
         for (file, text) in files {
             let path = dir.join(file);
             fs::create_dir_all(path.parent().expect("a parent directory")).unwrap();
-            let (_, bytes) = &encodings(text)[if *file == varied_file { index } else { 0 }];
+            let (_, bytes) = &in_each_encoding(text)[if *file == varied_file { index } else { 0 }];
             fs::write(path, bytes).unwrap();
         }
         let arguments: Vec<&str> = line.split(' ').collect();
-        let output = command(&dir, &arguments).output().unwrap();
+        let output = wavetank_command(&dir, &arguments).output().unwrap();
         let result = (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned());
         assert!(result.0.is_some_and(|code| code < 2) && !result.1.is_empty(), "{output:?}");
-        let encoding = encodings("")[index].0;
+        let encoding = in_each_encoding("")[index].0;
         assert_eq!(
             first.get_or_insert_with(|| result.clone()),
             &result,
@@ -46,14 +46,14 @@ fn assert_encoding_independent(name: &str, files: &[(&str, &str)], varied_file: 
     }
 }
 
-fn text(path: impl AsRef<Path>) -> String {
-    fs::read_to_string(root().join(path)).unwrap()
+fn read_project_file(path: impl AsRef<Path>) -> String {
+    fs::read_to_string(project_root().join(path)).unwrap()
 }
 
 #[test]
 fn file_encoding_does_not_change_the_output() {
-    let scenario = text("sim/scenarios/leader_crash.toml");
-    let profile = text("sim/profiles/ssd_lan.toml");
+    let scenario = read_project_file("sim/scenarios/leader_crash.toml");
+    let profile = read_project_file("sim/profiles/ssd_lan.toml");
     let plan = "[plan]\nseed = 3\n\n[[fired]]\nkind = \"crash\"\nhosts = [\"n2\"]\nat = \"1500ms\"\n\
                 lasts = \"200ms\"\n";
     let history = "{\"id\": \"é\", \"model\": \"register\", \"ops\": [{\"id\": 1, \"f\": \"read\", \
@@ -81,11 +81,12 @@ fn file_encoding_does_not_change_the_output() {
 /// An empty file is an error. It must not count as a run, plan or history that passes.
 #[test]
 fn file_without_a_history_is_rejected() {
-    let dir = scratch("saved-nothing");
+    let dir = scratch_dir("saved-nothing");
     for (name, text) in [("empty", ""), ("blank", "\r\n \n"), ("marked", "\u{feff}")] {
         fs::write(dir.join(name), text).unwrap();
         for format in ["human", "json"] {
-            let output = command(&dir, &["judge", name, "--format", format]).output().unwrap();
+            let output =
+                wavetank_command(&dir, &["judge", name, "--format", format]).output().unwrap();
             let stderr = String::from_utf8(output.stderr).unwrap();
             let prefix = format!("error: {name}: no history found; ");
             assert_eq!(
@@ -101,10 +102,10 @@ fn file_without_a_history_is_rejected() {
 /// A pretty-printed history causes one error, not one per line.
 #[test]
 fn multi_line_history_is_reported_once() {
-    let dir = scratch("saved-spread");
+    let dir = scratch_dir("saved-spread");
     for text in ["{\n  \"id\": 1,\n  \"ops\": []\n}\n", "\n[\n  {\n    \"id\": 1\n  }\n]\n"] {
         fs::write(dir.join("spread"), text).unwrap();
-        let output = command(&dir, &["judge", "spread"]).output().unwrap();
+        let output = wavetank_command(&dir, &["judge", "spread"]).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!((output.status.code(), stderr.lines().count()), (Some(65), 1), "{stderr}");
         assert!(stderr.contains(": the history spans several lines, "), "{stderr}");

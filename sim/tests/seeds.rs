@@ -10,42 +10,46 @@ use std::path::{Path, PathBuf};
 
 use crate::update;
 
-const FILE: &str = "sim/tests/seeds.txt";
-const HEADER: &str = "# Name and seed. Written by sim/regenerate; see seeds.rs.\n";
+const SEEDS_FILE: &str = "sim/tests/seeds.txt";
+const SEEDS_FILE_HEADER: &str = "# Name and seed. Written by sim/regenerate; see seeds.rs.\n";
 
 /// The workspace's directory. The tests of the example node use this module too.
-fn workspace() -> &'static Path {
+fn workspace_root() -> &'static Path {
     let mut directories = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-    directories.find(|directory| directory.join(FILE).exists()).expect("the seed file exists")
+    directories.find(|directory| directory.join(SEEDS_FILE).exists()).expect("the seed file exists")
 }
 
-fn parse(text: &str) -> BTreeMap<&str, u64> {
+fn parse_seeds_file(text: &str) -> BTreeMap<&str, u64> {
     let entry = |line| {
         let (name, seed) = str::split_once(line, ' ')?;
         Some((name, seed.parse().ok()?))
     };
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.map(|line| entry(line).unwrap_or_else(|| panic!("{FILE}: bad line `{line}`"))).collect()
+    lines
+        .map(|line| entry(line).unwrap_or_else(|| panic!("{SEEDS_FILE}: bad line `{line}`")))
+        .collect()
 }
 
 /// Returns the seed recorded under `name`, if there is one.
-pub fn lookup(name: &str) -> Option<u64> {
-    let text = fs::read_to_string(workspace().join(FILE)).expect("the seed file is readable");
-    parse(&text).get(name).copied()
+pub fn try_recorded_seed(name: &str) -> Option<u64> {
+    let text =
+        fs::read_to_string(workspace_root().join(SEEDS_FILE)).expect("the seed file is readable");
+    parse_seeds_file(&text).get(name).copied()
 }
 
 /// Returns the seed recorded under `name`. Panics if there is none.
-pub fn get(name: &str) -> u64 {
-    lookup(name).unwrap_or_else(|| panic!("{FILE} has no `{name}`; run sim/regenerate"))
+pub fn recorded_seed(name: &str) -> u64 {
+    try_recorded_seed(name)
+        .unwrap_or_else(|| panic!("{SEEDS_FILE} has no `{name}`; run sim/regenerate"))
 }
 
 /// Records `seed` under `name`.
-pub fn record(name: &str, seed: u64) {
-    update::edit_file(&workspace().join(FILE), |text| {
-        let mut seeds = parse(text);
+pub fn record_seed(name: &str, seed: u64) {
+    update::edit_file(&workspace_root().join(SEEDS_FILE), |text| {
+        let mut seeds = parse_seeds_file(text);
         seeds.insert(name, seed);
         let lines: String = seeds.iter().map(|(name, seed)| format!("{name} {seed}\n")).collect();
-        format!("{HEADER}{lines}")
+        format!("{SEEDS_FILE_HEADER}{lines}")
     });
 }
 
@@ -53,46 +57,46 @@ pub fn record(name: &str, seed: u64) {
 ///
 /// Restrict `property` to conditions that depend on chance, and afterwards assert what must hold
 /// for any such seed. Otherwise the search would skip the seeds that expose a bug.
-pub fn find(
+pub fn seed_with_property(
     name: &str,
     candidates: impl IntoIterator<Item = u64>,
     mut property: impl FnMut(u64) -> bool,
 ) -> u64 {
-    update::require_marker("some_seed");
-    if !update::enabled() {
-        let seed = get(name);
+    update::assert_test_name_contains("some_seed");
+    if !update::is_update_mode() {
+        let seed = recorded_seed(name);
         assert!(
             property(seed),
             "seed {seed} no longer has the property `{name}`; {}",
-            update::HINT
+            update::REGENERATE_HINT
         );
         return seed;
     }
-    let recorded = lookup(name);
+    let recorded = try_recorded_seed(name);
     let others = candidates.into_iter().filter(|seed| Some(*seed) != recorded);
     let found = recorded.into_iter().chain(others).find(|seed| property(*seed));
     let seed = found.unwrap_or_else(|| panic!("no candidate seed has the property `{name}`"));
-    record(name, seed);
+    record_seed(name, seed);
     seed
 }
 
 /// Asserts that each `{}` is `seed` wherever `template` occurs in the manual, the measured results
 /// or the browser tests. Update mode substitutes `seed` there.
-pub fn check_quotes(template: &str, seed: u64) {
-    let mut files = vec![workspace().join("README.md")];
+pub fn assert_seed_mentions(template: &str, seed: u64) {
+    let mut files = vec![workspace_root().join("README.md")];
     for directory in ["sim/docs", "results/measured", ".ci/browser"] {
-        let entries = fs::read_dir(workspace().join(directory)).expect("the directory exists");
+        let entries = fs::read_dir(workspace_root().join(directory)).expect("the directory exists");
         files.extend(entries.map(|entry| entry.expect("a directory entry").path()));
     }
     let is_text = |path: &&PathBuf| path.extension().is_some_and(|e| e == "md" || e == "js");
     let quote = template.replace("{}", &seed.to_string());
     let mut quoted = false;
     for path in files.iter().filter(is_text) {
-        if update::enabled() {
-            update::edit_file(path, |text| replace_quotes(text, template, &quote));
+        if update::is_update_mode() {
+            update::edit_file(path, |text| replace_seed_mentions(text, template, &quote));
         }
         let text = fs::read_to_string(path).expect("a page is readable");
-        let current = replace_quotes(&text, template, &quote) == text;
+        let current = replace_seed_mentions(&text, template, &quote) == text;
         assert!(current, "{} should contain `{quote}`; run sim/regenerate", path.display());
         quoted |= text.contains(&quote);
     }
@@ -100,7 +104,7 @@ pub fn check_quotes(template: &str, seed: u64) {
 }
 
 /// Replaces each occurrence of `template`, in which `{}` matches any number, with `quote`.
-fn replace_quotes(text: &str, template: &str, quote: &str) -> String {
+fn replace_seed_mentions(text: &str, template: &str, quote: &str) -> String {
     let (prefix, rest) = template.split_once("{}").expect("a template has a placeholder");
     let mut pieces = text.split(prefix);
     let mut replaced = pieces.next().unwrap_or_default().to_string();
@@ -117,6 +121,6 @@ fn replace_quotes(text: &str, template: &str, quote: &str) -> String {
 #[test]
 fn only_whole_templates_are_replaced() {
     let text = "diff a@61 a@61 --x; diff a@61 a@62; diff a@N a@N --x";
-    let replaced = replace_quotes(text, "diff a@{} a@{} --x", "diff a@5 a@5 --x");
+    let replaced = replace_seed_mentions(text, "diff a@{} a@{} --x", "diff a@5 a@5 --x");
     assert_eq!(replaced, "diff a@5 a@5 --x; diff a@61 a@62; diff a@N a@N --x");
 }

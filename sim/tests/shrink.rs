@@ -7,39 +7,42 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::program::{command, json, json_lines, root, run, scratch, wavetank};
+use crate::program::{
+    parse_json_lines, project_root, run_json, run_scenario, run_wavetank, scratch_dir,
+    wavetank_command,
+};
 use crate::seeds;
 
 /// An injected bug that needs faults and one or two operations, and is found within a few seeds.
-const BUG: &str = "hardstate_without_sync";
+const FAULT_DEPENDENT_BUG: &str = "hardstate_without_sync";
 /// An injected bug that fails its check in nearly every seed, before the workload starts.
-const EASY_BUG: &str = "ack_before_fsync";
+const NO_WORKLOAD_BUG: &str = "ack_before_fsync";
 
 /// Runs a sweep and returns its first failing seed.
 fn first_failing_seed(test: &str, line: &str) -> u64 {
-    let out = scratch(test);
-    let seeds = json(&format!("sweep {line} --out {}", out.display()));
+    let out = scratch_dir(test);
+    let seeds = run_json(&format!("sweep {line} --out {}", out.display()));
     let failed = seeds.iter().find(|o| o["verdict"] == "fail").expect("a seed that fails");
     failed["seed"].as_u64().expect("a seed")
 }
 
-fn shrink(line: &str) -> Value {
-    json(&format!("shrink {line} --budget 1h")).remove(0)
+fn run_shrink(line: &str) -> Value {
+    run_json(&format!("shrink {line} --budget 1h")).remove(0)
 }
 
 #[test]
 fn there_is_a_failure_to_shrink_in_some_seed() {
-    seeds::find("unsynced_hardstate", 0..1000, |seed| {
-        let outcome = run(&format!("swarm --seed {seed} --plant {BUG}"));
+    seeds::seed_with_property("unsynced_hardstate", 0..1000, |seed| {
+        let outcome = run_scenario(&format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG}"));
         outcome["violations"][0]["check"] == "one_vote_per_term"
     });
 }
 
 #[test]
 fn shrunk_plan_fails_in_the_same_way() {
-    let seed = seeds::get("unsynced_hardstate");
-    let line = format!("swarm --seed {seed} --plant {BUG} --runs 300");
-    let result = shrink(&format!("{line} --jobs 1"));
+    let seed = seeds::recorded_seed("unsynced_hardstate");
+    let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} --runs 300");
+    let result = run_shrink(&format!("{line} --jobs 1"));
     let original = &result["original"];
     let smallest = &result["smallest"];
     let size = |stats: &Value| stats["faults"].as_u64().unwrap() + stats["ops"].as_u64().unwrap();
@@ -48,12 +51,14 @@ fn shrunk_plan_fails_in_the_same_way() {
     assert!(result["steps"].as_array().is_some_and(|steps| !steps.is_empty()), "{result}");
 
     let plan = result["plan"].as_str().expect("a file");
-    let dir = scratch("shrink-replay");
+    let dir = scratch_dir("shrink-replay");
     let again = dir.join("again.toml");
     let interleaving = smallest["weave"].as_u64().unwrap();
     let replay = |plan: &str| {
         let keep = again.display();
-        run(&format!("swarm --plan {plan} --plant {BUG} --weave {interleaving} --keep-plan {keep}"))
+        run_scenario(&format!(
+            "swarm --plan {plan} --plant {FAULT_DEPENDENT_BUG} --weave {interleaving} --keep-plan {keep}"
+        ))
     };
     let first = replay(plan);
     assert_eq!(first["digest"], smallest["digest"]);
@@ -68,15 +73,16 @@ fn shrunk_plan_fails_in_the_same_way() {
 
 #[test]
 fn shrunk_plan_still_shows_the_symptoms() {
-    let result = shrink("fast_path_loses_high_watermark --seed 1 --runs 100");
+    let result = run_shrink("fast_path_loses_high_watermark --seed 1 --runs 100");
     assert!(
         result["smallest"]["ops"].as_u64().unwrap() < 100,
         "the plan should have fewer operations than `min_acks`: {result}"
     );
     let plan = result["plan"].as_str().expect("a file");
     let interleaving = result["smallest"]["weave"].as_u64().unwrap();
-    let again =
-        run(&format!("fast_path_loses_high_watermark --plan {plan} --weave {interleaving}"));
+    let again = run_scenario(&format!(
+        "fast_path_loses_high_watermark --plan {plan} --weave {interleaving}"
+    ));
     assert_eq!(
         (&again["verdict"], &again["digest"]),
         (&"shown".into(), &result["smallest"]["digest"])
@@ -85,27 +91,27 @@ fn shrunk_plan_still_shows_the_symptoms() {
 
 #[test]
 fn shrinking_is_deterministic() {
-    let seed = seeds::get("unsynced_hardstate");
-    let line = format!("swarm --seed {seed} --plant {BUG} --runs 40");
-    let [first, second] = [(), ()].map(|()| shrink(&line));
+    let seed = seeds::recorded_seed("unsynced_hardstate");
+    let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} --runs 40");
+    let [first, second] = [(), ()].map(|()| run_shrink(&line));
     assert_eq!(first["smallest"], second["smallest"]);
     assert_eq!(first["steps"], second["steps"]);
 }
 
 #[test]
 fn passing_seed_is_not_shrunk() {
-    let output = wavetank(&["shrink", "leader_crash", "--seed", "0"]);
+    let output = run_wavetank(&["shrink", "leader_crash", "--seed", "0"]);
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(64), "{stderr}");
     assert!(stderr.contains("nothing to shrink"), "{stderr}");
 }
 
 /// Creates a scratch directory with a copy of the project's scenarios and profiles.
-fn project(name: &str) -> PathBuf {
-    let dir = scratch(name);
+fn scratch_project_copy(name: &str) -> PathBuf {
+    let dir = scratch_dir(name);
     for subdir in ["sim/scenarios", "sim/profiles"] {
         fs::create_dir_all(dir.join(subdir)).unwrap();
-        let entries = fs::read_dir(root().join(subdir)).unwrap().flatten();
+        let entries = fs::read_dir(project_root().join(subdir)).unwrap().flatten();
         for entry in entries.filter(|entry| entry.path().is_file()) {
             fs::copy(entry.path(), dir.join(subdir).join(entry.file_name())).unwrap();
         }
@@ -114,20 +120,20 @@ fn project(name: &str) -> PathBuf {
 }
 
 /// Runs a command in `dir`. Returns its exit code, its last JSON line and its stderr.
-fn run_in(dir: &Path, line: &str) -> (i32, Value, String) {
+fn run_json_in_dir(dir: &Path, line: &str) -> (i32, Value, String) {
     let arguments: Vec<&str> = line.split_whitespace().chain(["--format", "json"]).collect();
-    let output = command(dir, &arguments).output().expect("the program runs");
-    let last = json_lines(&output.stdout).pop().unwrap_or_default();
+    let output = wavetank_command(dir, &arguments).output().expect("the program runs");
+    let last = parse_json_lines(&output.stdout).pop().unwrap_or_default();
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     (output.status.code().expect("a code"), last, stderr)
 }
 
 #[test]
 fn saved_plan_with_an_injected_bug_must_fail() {
-    let dir = project("shrink-kept");
-    let seed = seeds::get("unsynced_hardstate");
-    let line = format!("shrink swarm --seed {seed} --plant {BUG} --runs 10 --keep");
-    let (code, object, stderr) = run_in(&dir, &line);
+    let dir = scratch_project_copy("shrink-kept");
+    let seed = seeds::recorded_seed("unsynced_hardstate");
+    let line = format!("shrink swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} --runs 10 --keep");
+    let (code, object, stderr) = run_json_in_dir(&dir, &line);
     assert_eq!(code, 0, "{stderr}");
     let check = object["check"].as_str().unwrap();
     let file = format!("faults/plans/swarm-{check}-{seed}.toml");
@@ -135,7 +141,7 @@ fn saved_plan_with_an_injected_bug_must_fail() {
     let path = dir.join(&file);
     let plan = fs::read_to_string(&path).expect("the saved plan exists");
 
-    let sweep = |scenario: &str| run_in(&dir, &format!("sweep {scenario} --seeds 0..1"));
+    let sweep = |scenario: &str| run_json_in_dir(&dir, &format!("sweep {scenario} --seeds 0..1"));
     let (code, last, stderr) = sweep("swarm");
     let saved = &last["summary"]["kept"][0];
     assert_eq!((code, &saved["status"]), (0, &"caught".into()), "{saved} {stderr}");
@@ -150,19 +156,19 @@ fn saved_plan_with_an_injected_bug_must_fail() {
         (0, &"caught".into(), &"nodes".into())
     );
     assert!(saved["renewed"] == false && fs::read_to_string(&path).unwrap() != plan);
-    let (_, last, _) = run_in(&dir, "sweep swarm --seeds 0..1 --keep");
+    let (_, last, _) = run_json_in_dir(&dir, "sweep swarm --seeds 0..1 --keep");
     assert_eq!(last["summary"]["kept"][0]["renewed"], true);
     assert_eq!(fs::read_to_string(&path).unwrap(), plan);
 
     // A different bug does not fail the expected check. That is an error if the envelope is
     // current, and tolerated if it is stale.
-    let other = plan.replace(BUG, EASY_BUG);
+    let other = plan.replace(FAULT_DEPENDENT_BUG, NO_WORKLOAD_BUG);
     fs::write(&path, &other).unwrap();
     let (code, last, _) = sweep("swarm");
     let saved = &last["summary"]["kept"][0];
     assert_eq!((code, &saved["status"]), (4, &"escaped".into()), "{saved}");
     fs::write(&path, other.replace("nodes = \"", "nodes = \"other")).unwrap();
-    let (code, last, _) = run_in(&dir, "sweep swarm --seeds 0..1 --keep");
+    let (code, last, _) = run_json_in_dir(&dir, "sweep swarm --seeds 0..1 --keep");
     let saved = &last["summary"]["kept"][0];
     assert_eq!((code, &saved["status"], &saved["renewed"]), (0, &"missed".into(), &false.into()));
 
@@ -185,17 +191,17 @@ fn saved_plan_with_an_injected_bug_must_fail() {
 
 #[test]
 fn saved_plan_that_still_fails_fails_the_sweep() {
-    let dir = project("shrink-fails");
-    let from = root().join("sim/tests/drifting_leader.toml");
+    let dir = scratch_project_copy("shrink-fails");
+    let from = project_root().join("sim/tests/drifting_leader.toml");
     fs::copy(from, dir.join("sim/scenarios/drifting_leader.toml")).unwrap();
     let set = "--set lease_drift=0%";
     let test = "sim/tests/drifting_leader.toml";
     let seed = first_failing_seed("shrink-fails-find", &format!("{test} --seeds 0..20 {set}"));
     let line = format!("shrink drifting_leader --seed {seed} {set} --runs 10 --keep");
-    let (code, object, stderr) = run_in(&dir, &line);
+    let (code, object, stderr) = run_json_in_dir(&dir, &line);
     assert_eq!(code, 0, "{stderr}");
     // The sweep uses the correct `lease_drift`, but the plan has its own value.
-    let (code, last, _) = run_in(&dir, "sweep drifting_leader --seeds 0..1");
+    let (code, last, _) = run_json_in_dir(&dir, "sweep drifting_leader --seeds 0..1");
     let saved = &last["summary"]["kept"][0];
     assert_eq!((code, &saved["status"]), (1, &"fails".into()), "{saved}");
     assert_eq!(last["summary"]["exit"], 1);
@@ -206,10 +212,10 @@ fn saved_plan_that_still_fails_fails_the_sweep() {
 
 #[test]
 fn injected_bug_is_searched_for_in_twenty_seed_ranges() {
-    let line = format!("plants {EASY_BUG} --seeds 0..200 --shrink-budget 0s");
-    let object = json(&line).remove(0);
+    let line = format!("plants {NO_WORKLOAD_BUG} --seeds 0..200 --shrink-budget 0s");
+    let object = run_json(&line).remove(0);
     let bug = &object["plants"][0];
-    assert_eq!(bug["plant"], EASY_BUG);
+    assert_eq!(bug["plant"], NO_WORKLOAD_BUG);
     assert_eq!(bug["check"], "fsync_before_ack");
     let caught = bug["caught"].as_f64().unwrap();
     assert!(caught > 0.5 && caught <= 1.0, "{bug}");
@@ -223,9 +229,9 @@ fn injected_bug_is_searched_for_in_twenty_seed_ranges() {
 
     // A harmless change is never caught, so its detection time exceeds the two seeds in each range.
     let line = "plants neutral_heartbeat_twice --seeds 0..40 --shrink-budget 0s --format json";
-    let output = wavetank(&line.split_whitespace().collect::<Vec<_>>());
+    let output = run_wavetank(&line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(output.status.code(), Some(5));
-    let bug = json_lines(&output.stdout).remove(0)["plants"][0].clone();
+    let bug = parse_json_lines(&output.stdout).remove(0)["plants"][0].clone();
     assert_eq!((bug["caught"].as_f64(), bug["check"].is_null()), (Some(0.0), true), "{bug}");
     for name in ["seeds_p50", "seeds_p95", "cpu_s_p50"] {
         assert!(bug[name].is_null(), "{name}: {bug}");
@@ -233,7 +239,7 @@ fn injected_bug_is_searched_for_in_twenty_seed_ranges() {
 
     let usage_error = |line: &str| {
         let arguments: Vec<&str> = line.split_whitespace().collect();
-        let output = wavetank(&arguments);
+        let output = run_wavetank(&arguments);
         assert_eq!(output.status.code(), Some(64), "{line}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };

@@ -8,23 +8,23 @@ use serde_json::Value;
 
 use crate::{program, seeds};
 
-const FAULT_FREE: &str = "sim/tests/stored_calm.toml --seed 3";
+const FAULT_FREE_RUN_ARGS: &str = "sim/tests/stored_calm.toml --seed 3";
 
 fn metric(run: &Value, name: &str) -> f64 {
     run["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name} in {run}"))
 }
 
 fn run_fault_free(settings: &str) -> Value {
-    let run = program::run(&format!("{FAULT_FREE} {settings}"));
+    let run = program::run_scenario(&format!("{FAULT_FREE_RUN_ARGS} {settings}"));
     assert_eq!(run["verdict"], "pass", "{settings}: {run}");
     run
 }
 
 #[test]
 fn no_storage_option_loses_or_duplicates_writes() {
-    let out = program::scratch("stored");
+    let out = program::scratch_dir("stored");
     let line = format!("sweep sim/tests/stored.toml --seeds 0..30 --out {}", out.display());
-    let runs = program::json(&line);
+    let runs = program::run_json(&line);
     let seeds: Vec<&Value> = runs.iter().filter(|o| o["seed"].is_u64()).collect();
     let failed: Vec<_> = seeds.iter().filter(|o| o["verdict"] == "fail").collect();
     assert!(failed.is_empty(), "{failed:?}");
@@ -41,18 +41,18 @@ fn no_storage_option_loses_or_duplicates_writes() {
 /// Before the fix, a node stopped on a full disk in 50 of 400 seeds, including 3 of these 10.
 #[test]
 fn table_waits_for_space_on_a_full_disk() {
-    let out = program::scratch("stored_room");
+    let out = program::scratch_dir("stored_room");
     let line = format!("sweep swarm --set table=pages --seeds 0..10 --out {}", out.display());
-    let summary = program::json(&line).pop().expect("a summary");
+    let summary = program::run_json(&line).pop().expect("a summary");
     assert_eq!(summary["summary"]["failed"], 0, "{summary}");
 }
 
 /// Delta snapshots are taken, sent, torn and restored, and all replicas end in the same state.
 #[test]
 fn delta_snapshot_chains_restore_the_same_state() {
-    let out = program::scratch("deltas");
+    let out = program::scratch_dir("deltas");
     let line = format!("sweep sim/tests/deltas.toml --seeds 0..20 --out {}", out.display());
-    let runs = program::json(&line);
+    let runs = program::run_json(&line);
     let seeds: Vec<&Value> = runs.iter().filter(|o| o["seed"].is_u64()).collect();
     assert!(seeds.iter().all(|o| o["verdict"] == "pass"), "{seeds:?}");
     let installed = seeds.iter().filter(|o| metric(o, "snapshots_installed") > 0.0).count();
@@ -106,7 +106,7 @@ fn fresh_buffers_are_allocated_for_each_value_and_pooled_ones_once() {
 #[test]
 fn client_without_retries_counts_failed_writes() {
     let failed = |repeats: &str| {
-        let run = program::run(&format!("leader_crash --seed 3 --set repeats={repeats}"));
+        let run = program::run_scenario(&format!("leader_crash --seed 3 --set repeats={repeats}"));
         assert_eq!(run["verdict"], "pass", "{run}");
         assert_eq!(metric(&run, "acks") + metric(&run, "writes_failed"), 2000.0);
         metric(&run, "writes_failed")
@@ -124,11 +124,11 @@ fn batches_fill_up_to_their_limits_in_some_seed() {
     let mean = |seed: u64, settings: &str| {
         let line =
             format!("sim/tests/stored_calm.toml --seed {seed} --set writes=batched {settings}");
-        let run = program::run(&line);
+        let run = program::run_scenario(&line);
         assert_eq!(run["verdict"], "pass", "{line}: {run}");
         metric(&run, "batch_mean")
     };
-    seeds::find("full_batches", 0..50, |seed| {
+    seeds::seed_with_property("full_batches", 0..50, |seed| {
         let by_bytes = mean(seed, "");
         let by_count = mean(seed, "--set batch_count=2");
         assert!(by_bytes <= 4.0, "4 MiB hold four values of 1 MB: {by_bytes}");

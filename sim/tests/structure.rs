@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use crate::tidy::files;
+use crate::tidy::files_with_extension;
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Dependencies that only some crates may have, and the directories of those crates.
-const USERS: &[(&[&str], &[&str])] = &[
+const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
     (&["madsim"], &["sim/seed"]),
     (&["seed"], &["sim/kernel", "sim/checks", "workloads", "faults", "sim/catalog"]),
     (&["kernel"], &["sim/report", "sim/tune", "sim/reproduce", "sim/cli"]),
@@ -27,11 +27,11 @@ const USERS: &[(&[&str], &[&str])] = &[
 
 #[test]
 fn crates_depend_downwards_only() {
-    let mut manifests = files("toml");
+    let mut manifests = files_with_extension("toml");
     manifests.retain(|path| path.ends_with("Cargo.toml"));
     let mut libraries = 0;
     for manifest in manifests {
-        let directory = manifest.parent().unwrap().strip_prefix(ROOT).unwrap();
+        let directory = manifest.parent().unwrap().strip_prefix(PROJECT_ROOT).unwrap();
         // Programs put the libraries together, and may use any.
         let programs = ["sim/examples", "sim/benches", "sim/tests"];
         if directory == Path::new("") || programs.iter().any(|place| directory.starts_with(place)) {
@@ -45,8 +45,9 @@ fn crates_depend_downwards_only() {
                 is_dependency = line == "[dependencies]" || line.ends_with(".dependencies]");
             }
             let name = line.split(['.', ' ']).next().unwrap();
-            for (_, users) in
-                USERS.iter().filter(|(names, _)| is_dependency && names.contains(&name))
+            for (_, users) in ALLOWED_DEPENDENTS
+                .iter()
+                .filter(|(names, _)| is_dependency && names.contains(&name))
             {
                 let allowed = users.iter().any(|user| directory.starts_with(user));
                 assert!(allowed, "{} may not depend on {name}", directory.display());
@@ -58,7 +59,7 @@ fn crates_depend_downwards_only() {
 
 #[test]
 fn the_kernel_does_not_print() {
-    for (module, code) in modules("sim/kernel/src") {
+    for (module, code) in read_crate_modules("sim/kernel/src") {
         // A worker responds to its parent on stdout.
         let printing = ["println!", "print!", "stderr()", "stdout()"];
         let found = printing.iter().find(|word| code.contains(**word));
@@ -68,23 +69,25 @@ fn the_kernel_does_not_print() {
 
 #[test]
 fn import_cycles_match_the_manual() {
-    let manual = fs::read_to_string(Path::new(ROOT).join("sim/docs/architecture.md")).unwrap();
-    let mut roots = files("rs");
+    let manual =
+        fs::read_to_string(Path::new(PROJECT_ROOT).join("sim/docs/architecture.md")).unwrap();
+    let mut roots = files_with_extension("rs");
     roots.retain(|path| path.ends_with("lib.rs") || path.ends_with("nodes/program/mod.rs"));
     assert!(roots.len() >= 15, "only {} crates were found", roots.len());
     for root in roots {
-        let directory = root.parent().unwrap().strip_prefix(ROOT).unwrap().to_str().unwrap();
+        let directory =
+            root.parent().unwrap().strip_prefix(PROJECT_ROOT).unwrap().to_str().unwrap();
         let name = directory.trim_end_matches("/src");
         let row = format!("| `{name}` | ");
         let cells = manual.lines().filter_map(|line| line.strip_prefix(&row)?.split('|').next());
-        let explained: BTreeSet<Cycle> = cells
+        let explained: BTreeSet<ImportCycle> = cells
             .map(|cell| cell.split('`').skip(1).step_by(2).map(String::from).collect())
             .collect();
-        let modules = modules(directory);
+        let modules = read_crate_modules(directory);
         assert!(!modules.is_empty(), "{name} has no modules");
         if !explained.iter().flatten().any(|module| module == "*") {
             assert_eq!(
-                cycles(&modules),
+                import_cycles(&modules),
                 explained,
                 "{name}: the import cycles (left) differ from those in the manual (right)"
             );
@@ -97,7 +100,7 @@ fn cycles_are_found_at_any_depth_and_in_any_import_syntax() {
     let find = |sources: &[(&str, &str)]| -> Vec<String> {
         let module = |path: &str| path.split("::").map(str::to_string).collect();
         let modules = sources.iter().map(|(path, code)| (module(path), code.to_string()));
-        cycles(&modules.collect())
+        import_cycles(&modules.collect())
             .into_iter()
             .map(|cycle| Vec::from_iter(cycle).join(" "))
             .collect()
@@ -111,16 +114,18 @@ fn cycles_are_found_at_any_depth_and_in_any_import_syntax() {
 }
 
 /// Sibling modules that all import each other, directly or not.
-type Cycle = BTreeSet<String>;
+type ImportCycle = BTreeSet<String>;
 
-type Module = Vec<String>;
+type ModulePath = Vec<String>;
 
 /// Returns the code of a crate's modules by path, without comments and tests.
-fn modules(directory: &str) -> BTreeMap<Module, String> {
+fn read_crate_modules(directory: &str) -> BTreeMap<ModulePath, String> {
     let mut modules = BTreeMap::new();
-    for file in files("rs") {
-        let Ok(inside) = file.strip_prefix(Path::new(ROOT).join(directory)) else { continue };
-        let mut module: Module =
+    for file in files_with_extension("rs") {
+        let Ok(inside) = file.strip_prefix(Path::new(PROJECT_ROOT).join(directory)) else {
+            continue;
+        };
+        let mut module: ModulePath =
             inside.with_extension("").iter().map(|part| part.display().to_string()).collect();
         module.retain(|part| part != "mod" && part != "lib");
         if module.iter().any(|part| part.starts_with("tests") || part.ends_with("_tests")) {
@@ -136,11 +141,15 @@ fn modules(directory: &str) -> BTreeMap<Module, String> {
 }
 
 /// Expands the path or `use` tree at the start of `code` into `paths`, and returns the code after it.
-fn expand<'a>(mut code: &'a str, mut path: Module, paths: &mut Vec<Module>) -> &'a str {
+fn expand_use_tree<'a>(
+    mut code: &'a str,
+    mut path: ModulePath,
+    paths: &mut Vec<ModulePath>,
+) -> &'a str {
     loop {
         if let Some(mut rest) = code.strip_prefix('{') {
             loop {
-                rest = expand(rest.trim_start(), path.clone(), paths);
+                rest = expand_use_tree(rest.trim_start(), path.clone(), paths);
                 let end = rest.find([',', '}']).expect("the brace is closed");
                 if rest[end..].starts_with('}') {
                     return &rest[end + 1..];
@@ -164,13 +173,13 @@ fn expand<'a>(mut code: &'a str, mut path: Module, paths: &mut Vec<Module>) -> &
 
 /// Returns the items that modules re-export from their children, as a map from the re-export's path
 /// to the item's path.
-fn re_exports(modules: &BTreeMap<Module, String>) -> BTreeMap<Module, Module> {
+fn re_exports(modules: &BTreeMap<ModulePath, String>) -> BTreeMap<ModulePath, ModulePath> {
     let mut items = BTreeMap::new();
     for (module, code) in modules {
         let mut paths = Vec::new();
         for keyword in ["pub use ", "pub(crate) use ", "pub(super) use "] {
             for (at, _) in code.match_indices(keyword) {
-                expand(&code[at + keyword.len()..], module.clone(), &mut paths);
+                expand_use_tree(&code[at + keyword.len()..], module.clone(), &mut paths);
             }
         }
         for path in paths {
@@ -185,19 +194,19 @@ fn re_exports(modules: &BTreeMap<Module, String>) -> BTreeMap<Module, Module> {
 }
 
 /// Returns the imports between sibling modules. A module includes all of its children.
-fn imports(modules: &BTreeMap<Module, String>) -> BTreeSet<(String, String)> {
+fn sibling_imports(modules: &BTreeMap<ModulePath, String>) -> BTreeSet<(String, String)> {
     let re_exports = re_exports(modules);
     let mut edges = BTreeSet::new();
     for (module, code) in modules {
         let mut paths = Vec::new();
         for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
             if !code[..at].ends_with(':') {
-                expand(&code[at..], module.clone(), &mut paths);
+                expand_use_tree(&code[at..], module.clone(), &mut paths);
             }
         }
         for path in &paths {
             let common =
-                |path: &Module| module.iter().zip(path).take_while(|(a, b)| a == b).count();
+                |path: &ModulePath| module.iter().zip(path).take_while(|(a, b)| a == b).count();
             let alias = path.get(..=common(path)).filter(|alias| !modules.contains_key(*alias));
             let path = alias.and_then(|alias| re_exports.get(alias)).unwrap_or(path);
             if let (Some(from), Some(to)) = (module.get(..=common(path)), path.get(..=common(path)))
@@ -209,8 +218,8 @@ fn imports(modules: &BTreeMap<Module, String>) -> BTreeSet<(String, String)> {
     edges
 }
 
-fn cycles(modules: &BTreeMap<Module, String>) -> BTreeSet<Cycle> {
-    let edges = imports(modules);
+fn import_cycles(modules: &BTreeMap<ModulePath, String>) -> BTreeSet<ImportCycle> {
+    let edges = sibling_imports(modules);
     let reachable = |start| {
         let mut seen = BTreeSet::new();
         let mut pending: Vec<&String> = vec![start];
@@ -221,7 +230,7 @@ fn cycles(modules: &BTreeMap<Module, String>) -> BTreeSet<Cycle> {
         seen
     };
     let reach: BTreeMap<_, _> = edges.iter().map(|(from, _)| (from, reachable(from))).collect();
-    let cycle = |(module, reached): (&&String, &BTreeSet<&String>)| -> Cycle {
+    let cycle = |(module, reached): (&&String, &BTreeSet<&String>)| -> ImportCycle {
         let leads_back = |other: &&&String| reach.get(*other).is_some_and(|r| r.contains(module));
         reached.iter().filter(leads_back).map(|other| other.to_string()).collect()
     };

@@ -12,39 +12,44 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::program::{command, golden, json, json_lines, root, scratch};
+use crate::program::{
+    assert_golden, parse_json_lines, project_root, run_json, scratch_dir, wavetank_command,
+};
 
-const STUDY: &str = "election_timeout_price";
+const STUDY_NAME: &str = "election_timeout_price";
 
-fn study(out: &Path, more: &[&str]) -> Command {
+fn study_command(out: &Path, more: &[&str]) -> Command {
     let out = out.display().to_string();
-    command(root(), &[&["study", STUDY, "--out", &out], more].concat())
+    wavetank_command(project_root(), &[&["study", STUDY_NAME, "--out", &out], more].concat())
 }
 
-fn stdout(output: &Output) -> String {
+fn successful_stdout(output: &Output) -> String {
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout.clone()).unwrap()
 }
 
 #[test]
 fn small_study_is_golden_in_all_formats() {
-    let out = scratch("study-golden");
+    let out = scratch_dir("study-golden");
     let small = ["--seeds", "0..4", "--set", "heartbeat=25ms"];
     for (format_name, file) in
         [("human", "study.txt"), ("json", "study.json"), ("csv", "study.csv")]
     {
-        let output =
-            study(&out, &[&small[..], &["--format", format_name]].concat()).output().unwrap();
-        golden(file, &stdout(&output));
+        let output = study_command(&out, &[&small[..], &["--format", format_name]].concat())
+            .output()
+            .unwrap();
+        assert_golden(file, &successful_stdout(&output));
     }
-    golden("study.svg", &fs::read_to_string(out.join("map.svg")).unwrap());
+    assert_golden("study.svg", &fs::read_to_string(out.join("map.svg")).unwrap());
 }
 
 #[test]
 fn json_output_has_the_documented_fields() {
     let small = ["--seeds", "0..3", "--set", "heartbeat=25ms", "election_timeout=200ms..400ms"];
-    let output = study(&scratch("study-json"), &[&small[..], &["--format", "json"]].concat());
-    let object = json_lines(stdout(&{ output }.output().unwrap()).as_bytes()).remove(0);
+    let output =
+        study_command(&scratch_dir("study-json"), &[&small[..], &["--format", "json"]].concat());
+    let object =
+        parse_json_lines(successful_stdout(&{ output }.output().unwrap()).as_bytes()).remove(0);
     let cells = object["cells"].as_array().unwrap();
     assert_eq!(cells.len(), 1, "with every parameter set, there should be one cell");
     let cell = &cells[0];
@@ -60,21 +65,21 @@ fn json_output_has_the_documented_fields() {
 }
 
 /// The number of finished runs.
-fn finished(out: &Path) -> usize {
+fn finished_run_count(out: &Path) -> usize {
     fs::read_to_string(out.join("results.jsonl")).map_or(0, |text| text.lines().count())
 }
 
 #[test]
 fn interrupted_study_resumes_with_the_same_results() {
     let small = ["--seeds", "0..6", "--format", "json", "--jobs", "1"];
-    let interrupted_dir = scratch("study-broken");
-    let reference_dir = scratch("study-whole");
+    let interrupted_dir = scratch_dir("study-broken");
+    let reference_dir = scratch_dir("study-whole");
     for signal in ["-INT", "-KILL"] {
-        let before = finished(&interrupted_dir);
-        let mut running = study(&interrupted_dir, &small);
+        let before = finished_run_count(&interrupted_dir);
+        let mut running = study_command(&interrupted_dir, &small);
         let child = running.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let started = Instant::now();
-        while finished(&interrupted_dir) < before + 5 {
+        while finished_run_count(&interrupted_dir) < before + 5 {
             assert!(
                 started.elapsed() < Duration::from_secs(60),
                 "too few runs finished within 60 s"
@@ -94,22 +99,22 @@ fn interrupted_study_resumes_with_the_same_results() {
             "an interrupted study must not print a partial table: {output:?}"
         );
     }
-    let finished_runs = finished(&interrupted_dir);
+    let finished_runs = finished_run_count(&interrupted_dir);
     assert!((10..48).contains(&finished_runs), "{finished_runs}");
-    let output = study(&interrupted_dir, &small).output().unwrap();
+    let output = study_command(&interrupted_dir, &small).output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
         message.contains("reusing stored results for ") && message.contains(" of 48 runs"),
         "{message}"
     );
-    let uninterrupted = study(&reference_dir, &[&small[..5], &["2"]].concat());
-    assert_eq!(stdout(&output), stdout(&{ uninterrupted }.output().unwrap()));
+    let uninterrupted = study_command(&reference_dir, &[&small[..5], &["2"]].concat());
+    assert_eq!(successful_stdout(&output), successful_stdout(&{ uninterrupted }.output().unwrap()));
     for file in ["results.jsonl", "map.svg", "envelope.json"] {
         let bytes = |dir: &Path| fs::read(dir.join(file)).unwrap();
         assert!(bytes(&interrupted_dir) == bytes(&reference_dir), "{file} differs");
     }
-    let again = study(&interrupted_dir, &small).output().unwrap();
-    assert_eq!(stdout(&output), stdout(&again));
+    let again = study_command(&interrupted_dir, &small).output().unwrap();
+    assert_eq!(successful_stdout(&output), successful_stdout(&again));
     assert!(String::from_utf8_lossy(&again.stderr).contains("; 0 runs in"), "{again:?}");
 }
 
@@ -118,12 +123,14 @@ fn interrupted_study_resumes_with_the_same_results() {
 fn plan_and_puts(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
     let set = format!("election_timeout={timeout}");
     let scenario = "slow_links_tempt_voters";
-    let output = command(root(), &["show", scenario, "--seed", "3", "--set", &set]).output();
-    let shown = stdout(&output.unwrap());
+    let output =
+        wavetank_command(project_root(), &["show", scenario, "--seed", "3", "--set", &set])
+            .output();
+    let shown = successful_stdout(&output.unwrap());
     let plan =
         shown.lines().skip_while(|l| *l != "sampled for seed 3").map(str::to_string).collect();
     let arguments = ["run", scenario, "--seed", "3", "--set", &set, "--trace", "full", "--no-cure"];
-    let text = stdout(&command(root(), &arguments).output().unwrap());
+    let text = successful_stdout(&wavetank_command(project_root(), &arguments).output().unwrap());
     let mut puts = BTreeMap::new();
     for line in text.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -153,7 +160,7 @@ fn seed_gives_every_cell_the_same_workload_and_faults() {
 
 #[test]
 fn invalid_arguments_are_rejected() {
-    let out = scratch("study-wrong");
+    let out = scratch_dir("study-wrong");
     let cases: [(&[&str], i32, &str); 9] = [
         (&["--set", "election_timeot=1s..2s"], 64, "did you mean `election_timeout`?"),
         (&["--set", "election_timeout=1s..2x"], 65, "cell election_timeout=1s..2x heartbeat=25ms"),
@@ -166,12 +173,13 @@ fn invalid_arguments_are_rejected() {
         (&["--update-results", "--set", "heartbeat=5ms"], 64, "cannot be used with"),
     ];
     for (more, code, phrase) in cases {
-        let output = study(&out, more).output().unwrap();
+        let output = study_command(&out, more).output().unwrap();
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(code), "{more:?}: {message}");
         assert!(message.contains(phrase), "{more:?}: {message}");
     }
-    let output = command(root(), &["study", "election_timeout_prise"]).output().unwrap();
+    let output =
+        wavetank_command(project_root(), &["study", "election_timeout_prise"]).output().unwrap();
     assert_eq!(output.status.code(), Some(64));
     assert!(
         String::from_utf8_lossy(&output.stderr).contains("did you mean `election_timeout_price`?")
@@ -180,11 +188,13 @@ fn invalid_arguments_are_rejected() {
 
 #[test]
 fn invalid_study_file_is_rejected_with_its_location() {
-    let dir = scratch("study-file");
-    let text = fs::read_to_string(root().join(format!("sim/studies/{STUDY}.toml"))).unwrap();
+    let dir = scratch_dir("study-file");
+    let text =
+        fs::read_to_string(project_root().join(format!("sim/studies/{STUDY_NAME}.toml"))).unwrap();
     let file = dir.join("mine.toml");
     fs::write(&file, text.replace("no_leader_max", "no_leadr_max")).unwrap();
-    let output = command(root(), &["study", file.to_str().unwrap()]).output().unwrap();
+    let output =
+        wavetank_command(project_root(), &["study", file.to_str().unwrap()]).output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(65), "{message}");
     assert!(message.contains("mine.toml:") && message.contains("`no_leader_max`"), "{message}");
@@ -193,8 +203,9 @@ fn invalid_study_file_is_rejected_with_its_location() {
 
 #[test]
 fn errors_in_the_file_are_not_attributed_to_arguments() {
-    let dir = scratch("study-names");
-    let text = fs::read_to_string(root().join(format!("sim/studies/{STUDY}.toml"))).unwrap();
+    let dir = scratch_dir("study-names");
+    let text =
+        fs::read_to_string(project_root().join(format!("sim/studies/{STUDY_NAME}.toml"))).unwrap();
     let file = dir.join("mine.toml");
     let cases = [
         ("cluster.config.heartbeat\"", "cluster.config.heartbeet\"", "mine.toml:19:8: unknown key"),
@@ -207,7 +218,8 @@ fn errors_in_the_file_are_not_attributed_to_arguments() {
     ];
     for (old, new, phrase) in cases {
         fs::write(&file, text.replacen(old, new, 1)).unwrap();
-        let output = command(root(), &["study", file.to_str().unwrap()]).output().unwrap();
+        let output =
+            wavetank_command(project_root(), &["study", file.to_str().unwrap()]).output().unwrap();
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(65), "{message}");
         assert!(message.contains(phrase) && !message.contains("--set"), "{message}");
@@ -216,12 +228,12 @@ fn errors_in_the_file_are_not_attributed_to_arguments() {
 
 #[test]
 fn failed_runs_are_listed_with_a_rerun_command() {
-    let out = scratch("study-vacuous");
+    let out = scratch_dir("study-vacuous");
     let few = ["--seeds", "0..2", "--set", "heartbeat=25ms", "min_acks=100000000"];
     let text = |format_name: &str| {
         let output =
-            study(&out, &[&few[..], &["--format", format_name]].concat()).output().unwrap();
-        stdout(&output)
+            study_command(&out, &[&few[..], &["--format", format_name]].concat()).output().unwrap();
+        successful_stdout(&output)
     };
     let report = text("human");
     let head = report.lines().next().unwrap();
@@ -230,9 +242,9 @@ fn failed_runs_are_listed_with_a_rerun_command() {
     let line = report.lines().find(|l| l.starts_with("  failed  8 vacuous: ")).unwrap();
     let rerun_command = line.split_once(" wavetank ").unwrap().1;
     let args: Vec<&str> = rerun_command.split(' ').collect();
-    let output = command(root(), &args).output().unwrap();
+    let output = wavetank_command(project_root(), &args).output().unwrap();
     assert_eq!(output.status.code(), Some(6), "{line}: {output:?}");
-    let object = json_lines(text("json").as_bytes()).remove(0);
+    let object = parse_json_lines(text("json").as_bytes()).remove(0);
     assert_eq!(object["sets"]["min_acks"], "100000000", "{object}");
     assert_eq!(object["failed"], serde_json::json!([2, 2, 2, 2]));
     let csv = text("csv");
@@ -243,29 +255,33 @@ fn failed_runs_are_listed_with_a_rerun_command() {
 
 #[test]
 fn fresh_drops_runs_of_another_build() {
-    let out = scratch("study-foreign");
+    let out = scratch_dir("study-foreign");
     let one = ["--seeds", "0..1", "--set", "heartbeat=25ms", "election_timeout=1s..2s"];
-    let report = stdout(&study(&out, &one).output().unwrap());
+    let report = successful_stdout(&study_command(&out, &one).output().unwrap());
     assert!(!report.contains('['), "a single seed should have no confidence interval: {report}");
     fs::write(out.join("envelope.json"), "{}").unwrap();
-    let output = study(&out, &one).output().unwrap();
+    let output = study_command(&out, &one).output().unwrap();
     assert_eq!(output.status.code(), Some(65), "{output:?}");
-    let output = study(&out, &[&one[..], &["--fresh"]].concat()).output().unwrap();
+    let output = study_command(&out, &[&one[..], &["--fresh"]].concat()).output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(message.contains("discarded 1 stored run from a different build"), "{message}");
-    assert_eq!(stdout(&output), report);
+    assert_eq!(successful_stdout(&output), report);
 }
 
 #[test]
 fn list_show_and_explain_cover_studies() {
-    let output = command(root(), &["list", "--format", "json"]).output().unwrap();
-    let listing: Value = json_lines(stdout(&output).as_bytes()).remove(0);
+    let output = wavetank_command(project_root(), &["list", "--format", "json"]).output().unwrap();
+    let listing: Value = parse_json_lines(successful_stdout(&output).as_bytes()).remove(0);
     let studies = listing["studies"].as_array().unwrap();
-    assert!(studies.iter().any(|s| s["name"] == STUDY && s["title"].is_string()), "{listing}");
-    let message = stdout(&command(root(), &["show", STUDY]).output().unwrap());
+    assert!(studies.iter().any(|s| s["name"] == STUDY_NAME && s["title"].is_string()), "{listing}");
+    let message = successful_stdout(
+        &wavetank_command(project_root(), &["show", STUDY_NAME]).output().unwrap(),
+    );
     assert!(message.contains("each cell runs slow_links_tempt_voters"), "{message}");
     assert_eq!(message.lines().filter(|l| l.contains("ms..")).count(), 8, "{message}");
-    let message = stdout(&command(root(), &["explain", STUDY]).output().unwrap());
+    let message = successful_stdout(
+        &wavetank_command(project_root(), &["explain", STUDY_NAME]).output().unwrap(),
+    );
     assert!(
         message.contains("   study") && message.contains("sets cluster.config.heartbeat"),
         "{message}"
@@ -274,13 +290,14 @@ fn list_show_and_explain_cover_studies() {
 
 #[test]
 fn any_key_of_any_scenario_can_be_varied_on_any_profile() {
-    let dir = scratch("study-typed").display().to_string();
-    json(&format!("probe --fsync 20ms..20ms --out {dir}/slow.toml"));
+    let dir = scratch_dir("study-typed").display().to_string();
+    run_json(&format!("probe --fsync 20ms..20ms --out {dir}/slow.toml"));
     fs::write(format!("{dir}/mine.toml"), "title = \"Mine\"\nlike = \"leader_crash\"\n").unwrap();
     let rest =
         format!("--set count=40 clients=1 --measure write_p50 --seeds 0..1 --out {dir}/runs");
     let p50 = |line: String| -> Vec<f64> {
-        let cells = json(&format!("study {line} {rest}"))[0]["cells"].as_array().unwrap().clone();
+        let cells =
+            run_json(&format!("study {line} {rest}"))[0]["cells"].as_array().unwrap().clone();
         cells
             .iter()
             .map(|cell| (cell["measures"]["write_p50"]["mean"].as_f64().unwrap() / 10.0).floor())
@@ -290,8 +307,8 @@ fn any_key_of_any_scenario_can_be_varied_on_any_profile() {
     let options = format!("--vary disk_operation=0ms,10ms --profile {dir}/slow.toml --rtt 15ms");
     assert_eq!(p50(format!("{dir}/mine.toml {options}")), [5.0, 6.0]);
     let one = "--set heartbeat=25ms --vary election_timeout=200ms..400ms";
-    assert_eq!(p50(format!("{STUDY} --scenario {dir}/mine.toml {one} {options}")), [5.0, 6.0]);
-    crate::program::assert_exits_with(&["study", STUDY, "--vary", "hots=3,5"], 64, "hosts");
+    assert_eq!(p50(format!("{STUDY_NAME} --scenario {dir}/mine.toml {one} {options}")), [5.0, 6.0]);
+    crate::program::assert_exits_with(&["study", STUDY_NAME, "--vary", "hots=3,5"], 64, "hosts");
     crate::program::assert_exits_with(&["study", "leader_crash"], 64, "--vary");
     for conflicting in [
         "spawn_logging_fsync --fsync 5ms",

@@ -4,30 +4,30 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn root() -> &'static Path {
+fn project_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-pub fn files(extension: &str) -> Vec<PathBuf> {
-    fn walk(dir: &Path, out: &mut Vec<PathBuf>) {
+pub fn files_with_extension(extension: &str) -> Vec<PathBuf> {
+    fn collect_files(dir: &Path, out: &mut Vec<PathBuf>) {
         for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             if name.starts_with('.') || name == "target" || name == "node_modules" {
                 continue;
             }
-            if path.is_dir() { walk(&path, out) } else { out.push(path) }
+            if path.is_dir() { collect_files(&path, out) } else { out.push(path) }
         }
     }
     let mut out = Vec::new();
-    walk(root(), &mut out);
+    collect_files(project_root(), &mut out);
     out.retain(|p| p.extension().is_some_and(|e| e == extension));
     out.sort();
     out
 }
 
-fn name(path: &Path) -> String {
-    path.strip_prefix(root()).unwrap().display().to_string()
+fn relative_path(path: &Path) -> String {
+    path.strip_prefix(project_root()).unwrap().display().to_string()
 }
 
 fn assert_no_problems(problems: Vec<String>) {
@@ -37,11 +37,11 @@ fn assert_no_problems(problems: Vec<String>) {
 /// Returns the Rust files under `top` that their parent module does not declare. `crate_root` is a
 /// file name in `top`.
 fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
-    let top = root().join(top);
+    let top = project_root().join(top);
     let crate_root = top.join(crate_root);
     let tests = top.join("tests");
     let mut problems = Vec::new();
-    for path in files("rs") {
+    for path in files_with_extension("rs") {
         if !path.starts_with(&top) || path.starts_with(&tests) || path == crate_root {
             continue;
         }
@@ -56,7 +56,11 @@ fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
         };
         let line = format!("mod {};", module.file_stem().unwrap().display());
         if !fs::read_to_string(&parent).is_ok_and(|text| text.contains(&line)) {
-            problems.push(format!("{}: add `{line}` to {}", name(&path), name(&parent)));
+            problems.push(format!(
+                "{}: add `{line}` to {}",
+                relative_path(&path),
+                relative_path(&parent)
+            ));
         }
     }
     problems
@@ -84,11 +88,11 @@ fn every_test_file_is_compiled() {
 fn no_debug_or_todo_markers_remain() {
     let markers = ["todo!(", "unimplemented!(", "dbg!(", "#[ignore", "FIXME", "XXX"];
     let mut problems = Vec::new();
-    for path in files("rs").into_iter().filter(|p| !p.ends_with("tidy.rs")) {
+    for path in files_with_extension("rs").into_iter().filter(|p| !p.ends_with("tidy.rs")) {
         let text = fs::read_to_string(&path).unwrap();
         for (i, line) in text.lines().enumerate() {
             if markers.iter().any(|w| line.contains(w)) {
-                problems.push(format!("{}:{}: {}", name(&path), i + 1, line.trim()));
+                problems.push(format!("{}:{}: {}", relative_path(&path), i + 1, line.trim()));
             }
         }
     }
@@ -98,14 +102,17 @@ fn no_debug_or_todo_markers_remain() {
 #[test]
 fn scenarios_keep_hardware_in_profiles() {
     let mut problems = Vec::new();
-    for path in files("toml").into_iter().filter(|p| name(p).starts_with("sim/scenarios/")) {
+    for path in files_with_extension("toml")
+        .into_iter()
+        .filter(|p| relative_path(p).starts_with("sim/scenarios/"))
+    {
         let text = fs::read_to_string(&path).unwrap();
         for (i, line) in text.lines().enumerate() {
             let key = line.split('=').next().unwrap_or("").trim();
             if key.starts_with("profile.") || key.starts_with("[profile") {
                 problems.push(format!(
                     "{}:{}: hardware constants belong in a profile",
-                    name(&path),
+                    relative_path(&path),
                     i + 1
                 ));
             }

@@ -8,24 +8,24 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use crate::program::{self, command, json, root, scratch};
+use crate::program::{self, project_root, run_json, scratch_dir, wavetank_command};
 use crate::{pages, recorded, seeds, tidy};
 
-fn wavetank(arguments: &[&str]) -> Output {
-    program::wavetank(arguments)
+fn run_wavetank(arguments: &[&str]) -> Output {
+    program::run_wavetank(arguments)
 }
 
-fn stdout(output: &Output) -> String {
+fn stdout_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// The command prefix that the manual and the program's output use.
-const PROGRAM: &str = "cargo wavetank ";
+const COMMAND_PREFIX: &str = "cargo wavetank ";
 /// The command that runs the tour. It takes no arguments.
-const TOUR: &str = "cargo run --release";
+const TOUR_COMMAND: &str = "cargo run --release";
 
 fn run_failing_seed(seed: u64) -> Output {
-    wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
+    run_wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
 }
 
 /// Finds the failing seed that the manual and other tests use. It needs a forgotten vote as its
@@ -33,38 +33,43 @@ fn run_failing_seed(seed: u64) -> Output {
 /// seeds that pass.
 #[test]
 fn vote_is_forgotten_in_some_seed() {
-    let run = |seed: u64| program::run(&format!("swarm --seed {seed} --plant vote_before_fsync"));
-    let seed = seeds::find("forgotten_vote", 1..3000, |seed| {
+    let run = |seed: u64| {
+        program::run_scenario(&format!("swarm --seed {seed} --plant vote_before_fsync"))
+    };
+    let seed = seeds::seed_with_property("forgotten_vote", 1..3000, |seed| {
         let outcome = run(seed);
         let violations = outcome["violations"].as_array().expect("a list");
         let [violation] = &violations[..] else { return false };
         violation["check"] == "one_vote_per_term"
             && violation.to_string().contains("after its power loss")
-            && stdout(&run_failing_seed(seed)).contains("power lost")
+            && stdout_text(&run_failing_seed(seed)).contains("power lost")
             && recorded::has_stable_start_and_lost_messages(seed)
             && [seed - 1, seed + 1].iter().all(|other| run(*other)["verdict"] == "pass")
     });
-    seeds::check_quotes("swarm --seed {} --plant vote_before_fsync", seed);
-    seeds::check_quotes("diff swarm@{} swarm@{} --plant vote_before_fsync", seed);
+    seeds::assert_seed_mentions("swarm --seed {} --plant vote_before_fsync", seed);
+    seeds::assert_seed_mentions("diff swarm@{} swarm@{} --plant vote_before_fsync", seed);
 }
 
 #[test]
 fn failure_report_of_an_injected_bug_is_golden() {
-    let output = run_failing_seed(seeds::get("forgotten_vote"));
+    let output = run_failing_seed(seeds::recorded_seed("forgotten_vote"));
     assert_eq!(output.status.code(), Some(1));
     let mask = |line: &str| match line.split_once("; digest ") {
         Some((before, _)) => format!("{before}; digest ............\n"),
         None if line.starts_with("  origin ") => "  origin     ............\n".to_string(),
         None => format!("{line}\n"),
     };
-    let masked: String = stdout(&output).trim_end().lines().map(mask).collect();
-    program::golden("vote_before_fsync.txt", &masked);
+    let masked: String = stdout_text(&output).trim_end().lines().map(mask).collect();
+    program::assert_golden("vote_before_fsync.txt", &masked);
 }
 
 #[test]
 fn transcripts_in_the_manual_are_golden() {
-    let tour = pages::transcripts(root(), TOUR).into_iter().filter(|t| t.arguments.is_empty());
-    let all: Vec<_> = pages::transcripts(root(), PROGRAM).into_iter().chain(tour).collect();
+    let tour = pages::find_transcripts(project_root(), TOUR_COMMAND)
+        .into_iter()
+        .filter(|t| t.arguments.is_empty());
+    let all: Vec<_> =
+        pages::find_transcripts(project_root(), COMMAND_PREFIX).into_iter().chain(tour).collect();
     assert!(all.len() >= 2);
     for transcript in all {
         let args: Vec<&str> = transcript.arguments.split_whitespace().collect();
@@ -73,21 +78,21 @@ fn transcripts_in_the_manual_are_golden() {
             // verifies that file.
             ["study", name] => {
                 let result = format!("results/studies/{name}.txt");
-                fs::read_to_string(root().join(result)).unwrap()
+                fs::read_to_string(project_root().join(result)).unwrap()
             }
-            _ if !can_run(&args) => continue,
-            _ => stdout(&wavetank(&args)),
+            _ if !is_program_available(&args) => continue,
+            _ => stdout_text(&run_wavetank(&args)),
         };
-        transcript.check(&printed);
+        transcript.assert_excerpt_of(&printed);
     }
 }
 
 /// Writes the manual's first scenario to `mine.toml`, its name in the manual, in the scratch
 /// directory `dir`. Returns the path.
 fn write_first_scenario(dir: &str) -> String {
-    let page = fs::read_to_string(root().join("sim/docs/scenarios.md")).unwrap();
-    let path = scratch(dir).join("mine.toml").display().to_string();
-    fs::write(&path, pages::blocks(&page, "toml")[0]).unwrap();
+    let page = fs::read_to_string(project_root().join("sim/docs/scenarios.md")).unwrap();
+    let path = scratch_dir(dir).join("mine.toml").display().to_string();
+    fs::write(&path, pages::code_blocks(&page, "toml")[0]).unwrap();
     path
 }
 
@@ -97,9 +102,9 @@ fn write_first_scenario(dir: &str) -> String {
 fn first_scenario_of_the_manual_injects_two_faults() {
     let path = write_first_scenario("manual");
     let report = |sets: &[&str]| {
-        let output = wavetank(&[&["run", &path, "--no-cure"], sets].concat());
+        let output = run_wavetank(&[&["run", &path, "--no-cure"], sets].concat());
         assert!(output.status.success(), "{output:?}");
-        stdout(&output)
+        stdout_text(&output)
     };
     let full = report(&[]);
     let early = report(&["--set", "duration=10s"]);
@@ -110,11 +115,11 @@ fn first_scenario_of_the_manual_injects_two_faults() {
 /// Every complete scenario, study and plan in the manual is valid.
 #[test]
 fn files_in_the_manual_are_accepted() {
-    let path = scratch("manual_files").join("mine.toml").display().to_string();
-    let out = scratch("manual_study").display().to_string();
+    let path = scratch_dir("manual_files").join("mine.toml").display().to_string();
+    let out = scratch_dir("manual_study").display().to_string();
     let mut file_count = 0;
-    for (name, page) in pages::all(root()) {
-        for block in pages::blocks(&page, "toml") {
+    for (name, page) in pages::read_all_pages(project_root()) {
+        for block in pages::code_blocks(&page, "toml") {
             let command: &[&str] = match block {
                 plan if plan.starts_with("[plan]") => &["run", "leader_crash", "--plan", &path],
                 part if !part.starts_with("title = ") => continue,
@@ -132,7 +137,7 @@ fn files_in_the_manual_are_accepted() {
                 continue;
             }
             fs::write(&path, block).unwrap();
-            let output = wavetank(command);
+            let output = run_wavetank(command);
             assert!(output.status.success(), "{name}: {output:?}\n{block}");
         }
     }
@@ -143,8 +148,8 @@ fn files_in_the_manual_are_accepted() {
 /// `explain` covers.
 #[test]
 fn manual_documents_every_scenario_key() {
-    let page = fs::read_to_string(root().join("sim/docs/scenarios.md")).unwrap();
-    let shown = stdout(&wavetank(&["show", "leader_crash"]));
+    let page = fs::read_to_string(project_root().join("sim/docs/scenarios.md")).unwrap();
+    let shown = stdout_text(&run_wavetank(&["show", "leader_crash"]));
     // Continuation lines of a long value are indented further, and yield an empty key.
     let keys = shown.lines().skip(3).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let keys = keys.filter(|key| !key.is_empty());
@@ -158,9 +163,9 @@ fn manual_documents_every_scenario_key() {
 /// `output.md` documents every field of a run and of a sweep's summary.
 #[test]
 fn manual_documents_every_output_field() {
-    let page = fs::read_to_string(root().join("sim/docs/output.md")).unwrap();
-    let out = scratch("manual_sweep").display().to_string();
-    let lines = json(&format!("sweep leader_crash --seeds 0..1 --out {out}"));
+    let page = fs::read_to_string(project_root().join("sim/docs/output.md")).unwrap();
+    let out = scratch_dir("manual_sweep").display().to_string();
+    let lines = run_json(&format!("sweep leader_crash --seeds 0..1 --out {out}"));
     let summary = lines.last().expect("a summary")["summary"].as_object().unwrap();
     for field in lines[0].as_object().unwrap().keys().chain(summary.keys()) {
         assert!(page.contains(&format!("`{field}`")), "sim/docs/output.md lacks `{field}`");
@@ -172,9 +177,9 @@ fn manual_documents_every_output_field() {
 #[test]
 fn links_paths_and_functions_in_the_manual_exist() {
     let read = |path: &PathBuf| fs::read_to_string(path).unwrap();
-    let sources: String = tidy::files("rs").iter().map(read).collect();
+    let sources: String = tidy::files_with_extension("rs").iter().map(read).collect();
     let tops = ["sim/", "nodes/", "workloads/", "faults/", "results/", ".ci/"];
-    for (name, page) in pages::all(root()) {
+    for (name, page) in pages::read_all_pages(project_root()) {
         let mut missing = Vec::new();
         let links = page.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
         let links = links.filter(|link| !link.is_empty() && !link.starts_with("http"));
@@ -188,7 +193,7 @@ fn links_paths_and_functions_in_the_manual_exist() {
                 !sources.contains(&format!("fn {name}("))
                     && !sources.contains(&format!("mod {name};"))
             };
-            if path && !root().join(code).exists() || function.is_some_and(unknown) {
+            if path && !project_root().join(code).exists() || function.is_some_and(unknown) {
                 missing.push(code);
             }
         }
@@ -197,7 +202,7 @@ fn links_paths_and_functions_in_the_manual_exist() {
 }
 
 /// Returns whether the program that a command would simulate, if any, is available.
-fn can_run(words: &[&str]) -> bool {
+fn is_program_available(words: &[&str]) -> bool {
     let program = words.iter().position(|w| *w == "--").and_then(|at| words.get(at + 1));
     let program = program.or(words.get(1).filter(|_| words[0] == "check-program"));
     // A relative path stands for the reader's own program.
@@ -210,24 +215,24 @@ fn can_run(words: &[&str]) -> bool {
 /// program that the manual uses.
 fn is_installed(program: &str, subject: &str) -> bool {
     // Exit code 5 means that the program exists, but may make an unsupported system call.
-    let installed = matches!(wavetank(&["check-program", program]).status.code(), Some(0 | 5));
+    let installed = matches!(run_wavetank(&["check-program", program]).status.code(), Some(0 | 5));
     if !installed {
-        program::skip(&format!("{subject}: {program} is not installed"));
+        program::report_skipped(&format!("{subject}: {program} is not installed"));
     }
     installed
 }
 
 /// Extracts every `wavetank` command without placeholders from `text`. Skips transcripts, which
 /// another test compares.
-fn commands(text: &str) -> Vec<Vec<String>> {
+fn extract_commands(text: &str) -> Vec<Vec<String>> {
     let mut found = Vec::new();
-    for (i, _) in text.match_indices(PROGRAM).filter(|(i, _)| !text[..*i].ends_with("$ ")) {
-        let rest = &text[i + PROGRAM.len()..];
+    for (i, _) in text.match_indices(COMMAND_PREFIX).filter(|(i, _)| !text[..*i].ends_with("$ ")) {
+        let rest = &text[i + COMMAND_PREFIX.len()..];
         let end = rest.find(['`', '\n', '#']).unwrap_or(rest.len());
         let words: Vec<&str> = rest[..end].split_whitespace().collect();
         let placeholder =
             |w: &&str| w.chars().all(|c| c.is_ascii_uppercase()) || w.contains(['<', '[']);
-        if !words.is_empty() && !words.iter().any(placeholder) && can_run(&words) {
+        if !words.is_empty() && !words.iter().any(placeholder) && is_program_available(&words) {
             found.push(words.iter().map(|w| (*w).to_string()).collect());
         }
     }
@@ -237,22 +242,24 @@ fn commands(text: &str) -> Vec<Vec<String>> {
 /// Commands with these arguments are not run here, because they write to the work tree, need a file
 /// or take minutes. `.ci/run --full` runs `update-results --check`, which reproduces each report,
 /// and other tests cover the rest.
-const TESTED_ELSEWHERE: [&str; 5] =
+const ARGS_TESTED_ELSEWHERE: [&str; 5] =
     ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
 
 #[test]
 fn every_printed_command_runs() {
-    let run_report = stdout(&wavetank(&["run", "leader_crash", "--seed", "1"]));
-    let failing = fs::read_to_string(root().join("sim/tests/golden/vote_before_fsync.txt"));
-    let mut texts: Vec<String> = pages::all(root()).into_iter().map(|(_, page)| page).collect();
-    let printed = [stdout(&wavetank(&["--help"])), stdout(&wavetank(&[])), run_report];
+    let run_report = stdout_text(&run_wavetank(&["run", "leader_crash", "--seed", "1"]));
+    let failing = fs::read_to_string(project_root().join("sim/tests/golden/vote_before_fsync.txt"));
+    let mut texts: Vec<String> =
+        pages::read_all_pages(project_root()).into_iter().map(|(_, page)| page).collect();
+    let printed =
+        [stdout_text(&run_wavetank(&["--help"])), stdout_text(&run_wavetank(&[])), run_report];
     texts.extend(printed.into_iter().chain(failing));
     let all_commands: BTreeSet<Vec<String>> =
-        texts.iter().flat_map(|text| commands(text)).collect();
+        texts.iter().flat_map(|text| extract_commands(text)).collect();
     assert!(all_commands.len() >= 20, "{all_commands:?}");
     let scenario_path = write_first_scenario("printed");
     for mut words in all_commands {
-        if words.iter().any(|w| TESTED_ELSEWHERE.contains(&w.as_str())) {
+        if words.iter().any(|w| ARGS_TESTED_ELSEWHERE.contains(&w.as_str())) {
             continue;
         }
         // Run slow commands as printed, with extra options that reduce the work. An invalid name or
@@ -275,13 +282,13 @@ fn every_printed_command_runs() {
                 Some(range) => *range = "0..2".to_string(),
                 None => words.extend(["--seeds", "0..2"].map(str::to_string)),
             }
-            let out = scratch(&format!("printed-{}", words[1])).display().to_string();
+            let out = scratch_dir(&format!("printed-{}", words[1])).display().to_string();
             words.extend(["--out".to_string(), out]);
         }
         let substituted =
             words.iter().map(|word| if word == "mine.toml" { &scenario_path } else { word });
         let arguments: Vec<&str> = substituted.map(String::as_str).collect();
-        let code = wavetank(&arguments).status.code();
+        let code = run_wavetank(&arguments).status.code();
         // `diff` exits with 4 if the runs diverge, which is expected here.
         let expected_code = match words[0].as_str() {
             "diff" => Some(4),
@@ -294,14 +301,14 @@ fn every_printed_command_runs() {
             "run" if words.iter().any(|w| w == "--plant") => Some(1),
             _ => Some(0),
         };
-        assert_eq!(code, expected_code, "{PROGRAM}{}", words.join(" "));
+        assert_eq!(code, expected_code, "{COMMAND_PREFIX}{}", words.join(" "));
     }
 }
 
 /// Returns the scenarios of the tour, as (position, scenario, fix).
 fn tour_scenarios() -> Vec<(u64, String, String)> {
     let mut scenarios = Vec::new();
-    let entries = fs::read_dir(root().join("sim/scenarios")).unwrap();
+    let entries = fs::read_dir(project_root().join("sim/scenarios")).unwrap();
     for path in entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
         let text = fs::read_to_string(&path).unwrap();
         let value = |key: &str| {
@@ -323,9 +330,9 @@ fn tour_scenarios() -> Vec<(u64, String, String)> {
 
 #[test]
 fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
-    let output = wavetank(&[]);
+    let output = run_wavetank(&[]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
-    let text = stdout(&output);
+    let text = stdout_text(&output);
     let table = text.lines().skip_while(|l| !l.contains(" result ")).take_while(|l| !l.is_empty());
     let rows: Vec<Vec<&str>> = table
         .filter(|l| l.contains(" reproduced ") || l.contains(" fixed "))
@@ -347,16 +354,16 @@ fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
         15 + 1,
         "expected 15 lines and a legend\n{text}"
     );
-    assert_eq!(commands(&text).len(), 3, "{text}");
+    assert_eq!(extract_commands(&text).len(), 3, "{text}");
     assert!(text.lines().count() <= 48, "{text}");
     assert!(text.lines().all(|l| l.chars().count() <= 110), "{text}");
-    let explicit = wavetank(&["tour"]);
+    let explicit = run_wavetank(&["tour"]);
     assert_eq!(
         text,
-        stdout(&explicit),
+        stdout_text(&explicit),
         "`tour` should print the same as running without arguments"
     );
-    let lines = json("tour");
+    let lines = run_json("tour");
     let actual: Vec<(&str, &str)> = lines
         .iter()
         .map(|l| (l["scenario"].as_str().unwrap(), l["cure"]["scenario"].as_str().unwrap()))
@@ -367,11 +374,11 @@ fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
 
 #[test]
 fn project_without_tour_scenarios_has_no_tour() {
-    let dir = scratch("no_tour");
+    let dir = scratch_dir("no_tour");
     fs::create_dir_all(dir.join("sim/scenarios")).unwrap();
-    let scenario = root().join("sim/scenarios/leader_crash.toml");
+    let scenario = project_root().join("sim/scenarios/leader_crash.toml");
     fs::copy(scenario, dir.join("sim/scenarios/leader_crash.toml")).unwrap();
-    let output = command::<&str>(&dir, &[]).output().unwrap();
+    let output = wavetank_command::<&str>(&dir, &[]).output().unwrap();
     assert_eq!(output.status.code(), Some(64));
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(text.contains("there is no tour") && text.contains("cargo wavetank list"), "{text}");
@@ -379,17 +386,17 @@ fn project_without_tour_scenarios_has_no_tour() {
 
 #[test]
 fn every_metric_of_a_run_is_explained() {
-    let run = program::run("swarm --seed 7");
+    let run = program::run_scenario("swarm --seed 7");
     for name in run["measures"].as_object().unwrap().keys() {
-        let output = wavetank(&["explain", name]);
+        let output = run_wavetank(&["explain", name]);
         assert_eq!(output.status.code(), Some(0), "sim/checks/glossary.rs lacks `{name}`");
-        let text = stdout(&output);
+        let text = stdout_text(&output);
         assert!(text.contains("   metric"), "{text}");
     }
 }
 
 /// Returns the anchors that GitHub generates for the headings of a Markdown page.
-fn anchors(page: &str) -> Vec<String> {
+fn heading_anchors(page: &str) -> Vec<String> {
     let headings = page.lines().filter_map(|line| {
         line.trim_start_matches('#').strip_prefix(' ').filter(|_| line.starts_with('#'))
     });
@@ -404,14 +411,15 @@ fn anchors(page: &str) -> Vec<String> {
 #[test]
 fn links_and_their_anchors_resolve() {
     let mut broken = Vec::new();
-    for path in tidy::files("md") {
+    for path in tidy::files_with_extension("md") {
         let page = fs::read_to_string(&path).unwrap();
         let links = page.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.starts_with("http")) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
-            let has_anchor =
-                || anchors(&fs::read_to_string(&target).unwrap()).iter().any(|a| a == anchor);
+            let has_anchor = || {
+                heading_anchors(&fs::read_to_string(&target).unwrap()).iter().any(|a| a == anchor)
+            };
             if !target.exists() || !(anchor.is_empty() || has_anchor()) {
                 broken.push(format!("{}: {link}", path.display()));
             }

@@ -4,25 +4,31 @@
 
 use serde_json::Value;
 
-use crate::program::{assert_exits_with, command, golden, json_lines, run, scratch, wavetank};
+use crate::program::{
+    assert_exits_with, assert_golden, parse_json_lines, run_scenario, run_wavetank, scratch_dir,
+    wavetank_command,
+};
 use crate::seeds;
 
 /// Runs a small `tune`, and returns its exit code and JSON result.
 fn run_tune(name: &str, more: &[&str]) -> (Option<i32>, Value) {
-    let out = scratch(name).display().to_string();
+    let out = scratch_dir(name).display().to_string();
     let seeds = more.iter().all(|arg| !arg.starts_with("--seeds")).then_some("--seeds=0..6");
     let common_args = ["tune", "--rate=20/s", "--format=json", "--out", &out];
-    let output = wavetank(&[&common_args, seeds.as_slice(), more].concat());
-    (output.status.code(), json_lines(&output.stdout).pop().unwrap_or_else(|| panic!("{output:?}")))
+    let output = run_wavetank(&[&common_args, seeds.as_slice(), more].concat());
+    (
+        output.status.code(),
+        parse_json_lines(&output.stdout).pop().unwrap_or_else(|| panic!("{output:?}")),
+    )
 }
 
 #[test]
 fn report_is_golden() {
     let line = ["tune", "--for=etcd", "--rtt=10ms", "--rate=20/s", "--seeds=0..6", "--out=mine"];
-    let output = command(&scratch("tune-golden"), &line).output().unwrap();
+    let output = wavetank_command(&scratch_dir("tune-golden"), &line).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let program = env!("CARGO_BIN_EXE_wavetank");
-    golden(
+    assert_golden(
         "tune.txt",
         &String::from_utf8(output.stdout).unwrap().replace(program, "cargo wavetank"),
     );
@@ -38,7 +44,7 @@ fn stall_to_survive_changes_the_recommendation_and_its_seed_shows_why() {
     assert!(best["settings"].as_str().unwrap().ends_with("--election-timeout=3000"), "{best}");
     // The stall is longer than any election timeout that etcd can sample by default.
     assert_eq!(current["needless_per_month"]["mean"], 4.0);
-    let rerun = run(current["again"].as_str().unwrap().split_once(" run ").unwrap().1);
+    let rerun = run_scenario(current["again"].as_str().unwrap().split_once(" run ").unwrap().1);
     assert_eq!(rerun["verdict"], "shown");
     assert_eq!(rerun["measures"]["leader_changes"].as_f64(), Some(1.0));
 }
@@ -48,14 +54,15 @@ fn stall_to_survive_changes_the_recommendation_and_its_seed_shows_why() {
 #[test]
 fn election_counts_even_if_the_leader_is_reelected_in_some_seed() {
     let now = "--now=heartbeat=40ms,election=200ms";
-    seeds::find("leader_wins_again", (0..120).step_by(6), |first| {
+    seeds::seed_with_property("leader_wins_again", (0..120).step_by(6), |first| {
         let mut range = first..first + 6;
         let seeds = format!("--seeds={range:?}");
         let (_, result) = run_tune("tune-again", &[now, "--survive=pause 1s on=each", &seeds]);
         assert_eq!(result["today"]["lost"]["pause_1"], Value::from_iter(range.clone()));
         let line = result["today"]["again"].as_str().unwrap().split_once(" run ").unwrap().1;
         range.any(|seed| {
-            let again = run(&line.replace(&format!("--seed {first}"), &format!("--seed {seed}")));
+            let again =
+                run_scenario(&line.replace(&format!("--seed {first}"), &format!("--seed {seed}")));
             again["measures"]["leader_changes"].as_f64() == Some(0.0)
         })
     });
@@ -89,8 +96,8 @@ fn nothing_is_recommended_if_no_setting_survives() {
 #[test]
 fn paced_clients_keep_their_rate_over_a_high_latency_link() {
     let args = "leader_crash --set link_latency=10ms..10ms chance=0% think=100ms count=600 connects_first=on";
-    let [paced, unpaced] =
-        ["on", "off"].map(|paced| run(&format!("{args} paced={paced}"))["measures"].clone());
+    let [paced, unpaced] = ["on", "off"]
+        .map(|paced| run_scenario(&format!("{args} paced={paced}"))["measures"].clone());
     let metric = |metrics: &Value, name: &str| metrics[name].as_f64().unwrap();
     assert!(
         (95.0..=100.0).contains(&metric(&paced, "throughput"))
@@ -102,7 +109,7 @@ fn paced_clients_keep_their_rate_over_a_high_latency_link() {
 
 #[test]
 fn invalid_arguments_are_rejected() {
-    let out = scratch("tune-wrong").display().to_string();
+    let out = scratch_dir("tune-wrong").display().to_string();
     assert_exits_with(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");
     assert_exits_with(
         &["tune", "--for", "etcd", "--value", "2MB"],

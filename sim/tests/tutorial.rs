@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::pages::blocks;
-use crate::program::{self, root};
+use crate::pages::code_blocks;
+use crate::program::{self, project_root};
 
 /// Runs a block of shell commands in `dir`, and returns the last exit code and the output.
-fn shell(dir: &Path, script: &str) -> (Option<i32>, String) {
+fn run_shell_script(dir: &Path, script: &str) -> (Option<i32>, String) {
     let script = format!("wavetank() {{ \"$BINARY\" \"$@\"; }}\n{script}");
     let output = Command::new("sh")
         .args(["-c", &script])
@@ -24,11 +24,13 @@ fn shell(dir: &Path, script: &str) -> (Option<i32>, String) {
 #[test]
 fn bug_is_found_shrunk_fixed_and_guarded() {
     if !Path::new("/usr/bin/python3").exists() {
-        return program::skip("the tutorial needs /usr/bin/python3");
+        return program::report_skipped("the tutorial needs /usr/bin/python3");
     }
-    let page = fs::read_to_string(root().join("sim/docs/tutorial.md")).unwrap();
-    let [service, fix] = blocks(&page, "python")[..] else { panic!("expected two Python blocks") };
-    let [find, inspect, shrink, sweep] = blocks(&page, "sh")[..] else {
+    let page = fs::read_to_string(project_root().join("sim/docs/tutorial.md")).unwrap();
+    let [service, fix] = code_blocks(&page, "python")[..] else {
+        panic!("expected two Python blocks")
+    };
+    let [find, inspect, shrink, sweep] = code_blocks(&page, "sh")[..] else {
         panic!("expected four shell blocks")
     };
     assert!(service.lines().count() <= 30);
@@ -37,21 +39,21 @@ fn bug_is_found_shrunk_fixed_and_guarded() {
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("kv.py"), service).unwrap();
 
-    let (code, text) = shell(&dir, find);
+    let (code, text) = run_shell_script(&dir, find);
     assert!(code == Some(1) && text.contains("acked_durable"), "{text}");
-    let (code, text) = shell(&dir, inspect);
+    let (code, text) = run_shell_script(&dir, inspect);
     assert!(code == Some(1) && text.contains("power lost"), "{text}");
     assert!(dir.join("kv.html").is_file());
-    let (code, text) = shell(&dir, shrink);
+    let (code, text) = run_shell_script(&dir, shrink);
     assert!(code == Some(0) && text.contains("smallest"), "{text}");
 
     let plan = "wavetank run kv.toml --plan faults/plans/*.toml";
-    assert_eq!(shell(&dir, plan).0, Some(1));
+    assert_eq!(run_shell_script(&dir, plan).0, Some(1));
 
     let rename = service.lines().find(|line| line.contains("os.rename")).unwrap();
     assert!(fix.starts_with(rename), "the fix replaces that line");
     fs::write(dir.join("kv.py"), service.replace(rename, fix.trim_end())).unwrap();
-    let (code, text) = shell(&dir, sweep);
+    let (code, text) = run_shell_script(&dir, sweep);
     assert!(code == Some(0) && text.contains("    passes  acked_durable"), "{text}");
     fs::remove_dir_all(dir).unwrap();
 }
@@ -60,22 +62,24 @@ fn bug_is_found_shrunk_fixed_and_guarded() {
 #[test]
 fn fix_in_an_imported_module_is_not_taken_for_nondeterminism() {
     if !Path::new("/usr/bin/python3").exists() {
-        return program::skip("the tutorial needs /usr/bin/python3");
+        return program::report_skipped("the tutorial needs /usr/bin/python3");
     }
-    let page = fs::read_to_string(root().join("sim/docs/tutorial.md")).unwrap();
-    let [service, fix] = blocks(&page, "python")[..] else { panic!("expected two Python blocks") };
+    let page = fs::read_to_string(project_root().join("sim/docs/tutorial.md")).unwrap();
+    let [service, fix] = code_blocks(&page, "python")[..] else {
+        panic!("expected two Python blocks")
+    };
     let dir = std::env::temp_dir().join(format!("wavetank-module-{}", std::process::id()));
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("kv.py"), "#!/usr/bin/python3\nimport service\n").unwrap();
     fs::write(dir.join("service.py"), service).unwrap();
-    shell(&dir, blocks(&page, "sh")[0]);
+    run_shell_script(&dir, code_blocks(&page, "sh")[0]);
     let shrink = "wavetank shrink kv.toml --seed \"$(head -n 1 failed.txt)\" --runs 1 --keep";
     let sweep = "wavetank sweep kv.toml --seeds \"$(head -n 1 failed.txt)..$(($(head -n 1 failed.txt) + 1))\"";
-    assert_eq!(shell(&dir, shrink).0, Some(0));
+    assert_eq!(run_shell_script(&dir, shrink).0, Some(0));
 
     let rename = fix.lines().next().unwrap();
     fs::write(dir.join("service.py"), service.replace(rename, fix.trim_end())).unwrap();
-    let (code, text) = shell(&dir, sweep);
+    let (code, text) = run_shell_script(&dir, sweep);
     assert!(code == Some(0) && text.contains("    passes  acked_durable"), "{text}");
     fs::remove_dir_all(dir).unwrap();
 }

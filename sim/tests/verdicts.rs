@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::program::{json, scratch, wavetank};
+use crate::program::{run_json, run_wavetank, scratch_dir};
 
-const BASE: &str = r#"title = "A store of three"
+const BASE_SCENARIO_TOML: &str = r#"title = "A store of three"
 profile = "ssd_lan"
 duration = "4s"
 
@@ -33,28 +33,28 @@ seeds = 4
 "#;
 
 /// Writes the base scenario with `replacements` applied and `more` appended. Returns its path.
-fn scenario(name: &str, replacements: &[(&str, &str)], more: &str) -> PathBuf {
-    let mut text = BASE.to_string();
+fn write_scenario(name: &str, replacements: &[(&str, &str)], more: &str) -> PathBuf {
+    let mut text = BASE_SCENARIO_TOML.to_string();
     for (old, new) in replacements {
         assert!(text.contains(old), "{old}");
         text = text.replace(old, new);
     }
-    let path = scratch(&format!("verdicts-{name}")).join(format!("{name}.toml"));
+    let path = scratch_dir(&format!("verdicts-{name}")).join(format!("{name}.toml"));
     fs::write(&path, text + more).expect("a scratch file");
     path
 }
 
 /// Runs a sweep, and returns the per-seed results and the summary.
-fn sweep(path: &Path, seeds: &str) -> (Vec<Value>, Value) {
+fn run_sweep(path: &Path, seeds: &str) -> (Vec<Value>, Value) {
     let out = path.with_file_name(format!("seeds-{}", seeds.replace("..", "-")));
     let mut lines =
-        json(&format!("sweep {} --seeds {seeds} --out {}", path.display(), out.display()));
+        run_json(&format!("sweep {} --seeds {seeds} --out {}", path.display(), out.display()));
     let summary = lines.pop().expect("a summary")["summary"].clone();
     (lines, summary)
 }
 
-fn run_report(path: &Path) -> String {
-    let output = wavetank(&["run", &path.display().to_string()]);
+fn run_text_report(path: &Path) -> String {
+    let output = run_wavetank(&["run", &path.display().to_string()]);
     String::from_utf8(output.stdout).expect("UTF-8")
 }
 
@@ -65,7 +65,7 @@ fn data_loss_is_a_safety_failure_even_after_a_liveness_violation() {
                      flush_interval = \"2min\"";
     let sets = [("election_timeout = \"150ms..300ms\"", no_fsync), ("100000", "60")];
     let check = "[check]\nalways = [\"acked_durable\"]\neventually = [\"converged\"]\n";
-    let (runs, summary) = sweep(&scenario("loss", &sets, check), "0..12");
+    let (runs, summary) = run_sweep(&write_scenario("loss", &sets, check), "0..12");
     let failed: Vec<&Value> = runs.iter().filter(|run| run["verdict"] == "fail").collect();
     assert!(failed.len() > 2, "{summary}");
     for run in &failed {
@@ -85,8 +85,8 @@ fn data_loss_is_a_safety_failure_even_after_a_liveness_violation() {
 fn faults_without_effect_fail_a_sweep_with_a_reason() {
     let wiped = "[[fault]]\nkind = \"disk_wiped\"\non = \"n2\"\nwhen = \"500ms\"\nlasts = \"100ms\"\n\
                  [check]\nalways = [\"election_safety\"]\n";
-    let spared = scenario("spared", &[], wiped);
-    let text = run_report(&spared);
+    let spared = write_scenario("spared", &[], wiped);
+    let text = run_text_report(&spared);
     let why = "no fault had an effect: skipped n2: over the [tolerates] limit (forgets = 0)";
     assert!(text.contains(&format!("PASS\n  {why}\n  1 check held\n")), "{text}");
     assert!(
@@ -94,19 +94,19 @@ fn faults_without_effect_fail_a_sweep_with_a_reason() {
             && text.contains("no effect: skipped n2: over the [tolerates]"),
         "{text}"
     );
-    let (runs, summary) = sweep(&spared, "0..4");
+    let (runs, summary) = run_sweep(&spared, "0..4");
     for run in &runs {
         assert_eq!((&run["verdict"], &run["idle"][0]["why"]), (&"pass".into(), &"spared".into()));
         assert_eq!(run["faults"][0]["fired"], 1);
     }
     assert_eq!((&summary["exit"], &summary["idle"][0]["count"]), (&5.into(), &4.into()));
     assert_eq!(
-        sweep(&spared, "0..3").1["exit"],
+        run_sweep(&spared, "0..3").1["exit"],
         0,
         "three seeds are too few to report ineffective faults"
     );
-    let effective = scenario("struck", &[], &format!("{wiped}[tolerates]\nforgets = 1\n"));
-    let (runs, summary) = sweep(&effective, "0..4");
+    let effective = write_scenario("struck", &[], &format!("{wiped}[tolerates]\nforgets = 1\n"));
+    let (runs, summary) = run_sweep(&effective, "0..4");
     assert!(runs.iter().all(|run| run["idle"] == Value::Array(Vec::new())), "{summary}");
     assert_eq!(summary["exit"], 0);
 }
@@ -122,7 +122,7 @@ fn partitioned_candidate_does_not_count_as_leaderless_time() {
     };
     let total = |run: &Value| run["measures"]["no_leader_total"].as_f64().expect("a time");
     let (follower, _) =
-        sweep(&scenario("follower", &[no_pre_vote], &partition("follower")), "0..8");
+        run_sweep(&write_scenario("follower", &[no_pre_vote], &partition("follower")), "0..8");
     for run in &follower {
         assert!(
             run["measures"]["elections"].as_f64() > Some(5.0),
@@ -132,7 +132,8 @@ fn partitioned_candidate_does_not_count_as_leaderless_time() {
         // another election.
         assert!(total(run) < 1_750.0, "{} ms of 3500 without a leader", total(run));
     }
-    let (leader, _) = sweep(&scenario("leader", &[no_pre_vote], &partition("leader")), "0..4");
+    let (leader, _) =
+        run_sweep(&write_scenario("leader", &[no_pre_vote], &partition("leader")), "0..4");
     assert!(
         leader.iter().all(|run| total(run) > 100.0),
         "a partitioned leader should count as no leader"
@@ -149,25 +150,25 @@ fn client_outage_is_measured_for_any_cause() {
     };
     let longest = |run: &Value| run["measures"]["no_ack_max"].as_f64().expect("a time");
     for kind in ["crash", "pause", "disk_stall"] {
-        let (runs, _) = sweep(&scenario(kind, &[], &outage(kind)), "0..4");
+        let (runs, _) = run_sweep(&write_scenario(kind, &[], &outage(kind)), "0..4");
         assert!(runs.iter().all(|run| longest(run) > 1_950.0), "{kind}: {}", longest(&runs[0]));
     }
-    let (fault_free, _) = sweep(&scenario("calm", &[], ""), "0..4");
+    let (fault_free, _) = run_sweep(&write_scenario("calm", &[], ""), "0..4");
     assert!(fault_free.iter().all(|run| longest(run) < 500.0), "{}", longest(&fault_free[0]));
 }
 
 #[test]
 fn scenario_without_checks_gets_the_defaults_of_its_node() {
-    let bare = scenario("bare", &[("4s", "1s")], "");
-    let shown = wavetank(&["show", &bare.display().to_string()]);
+    let bare = write_scenario("bare", &[("4s", "1s")], "");
+    let shown = run_wavetank(&["show", &bare.display().to_string()]);
     let shown = String::from_utf8(shown.stdout).expect("UTF-8");
     let defaults = shown.lines().filter(|line| line.ends_with("default of store"));
     let keys: Vec<&str> = defaults.filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(keys, ["check.always", "check.eventually"], "{shown}");
-    let text = run_report(&bare);
+    let text = run_text_report(&bare);
     assert!(text.contains(" read back, 0 faults injected\n  7 checks held\n"), "{text}");
-    let none = scenario("none", &[("4s", "1s")], "[check]\nalways = []\n");
-    let text = run_report(&none);
+    let none = write_scenario("none", &[("4s", "1s")], "[check]\nalways = []\n");
+    let text = run_text_report(&none);
     assert!(
         text.contains("PASS\n  0 faults injected\n  no check is enabled, so nothing could fail"),
         "{text}"
@@ -177,7 +178,7 @@ fn scenario_without_checks_gets_the_defaults_of_its_node() {
 #[test]
 fn records_lost_to_permitted_faults_are_counted() {
     let line = "run unclean_election_loses_acked --no-cure --set check.always=acked_never_lost";
-    let run = &json(line)[0];
+    let run = &run_json(line)[0];
     assert_eq!(run["violations"], Value::Array(Vec::new()), "{run}");
     let excused = &run["excused"][0];
     assert_eq!(excused["check"], "acked_never_lost", "{run}");
@@ -186,7 +187,7 @@ fn records_lost_to_permitted_faults_are_counted() {
     assert!(text.contains("an out-of-sync replica became leader"), "{text}");
     let mut args: Vec<&str> = line.split(' ').collect();
     args.extend(["--set", "check.min_acks=1000000000"]);
-    let stdout = String::from_utf8(wavetank(&args).stdout).expect("UTF-8");
+    let stdout = String::from_utf8(run_wavetank(&args).stdout).expect("UTF-8");
     assert!(
         stdout.contains("VACUOUS\n  acked_never_lost: acknowledged records were not read back"),
         "{stdout}"
@@ -203,7 +204,8 @@ fn grid_is_not_required_to_finish_loading_within_the_duration() {
         ("kv_write\"\nclients = 2\nvalue = \"1KB\"", "data_streamer\"\npage = 100"),
         ("count = 100000\nthink = \"5ms..15ms\"\nwithin = \"1s\"", "rows = 1_000_000"),
     ];
-    let run = json(&format!("run {}", scenario("unloaded", &sets, "").display())).remove(0);
+    let run =
+        run_json(&format!("run {}", write_scenario("unloaded", &sets, "").display())).remove(0);
     // The rows were not read back, so the run does not pass either.
     assert_eq!(
         (&run["verdict"], &run["violations"]),
@@ -216,9 +218,9 @@ fn fix_may_avoid_the_only_fault_of_its_sweep() {
     let fault = "[[fault]]\nkind = \"crash\"\nwhen = \"1h\"\nlasts = \"1s\"\n";
     let shows = "[shows]\nsymptoms = [\"leader_changes >= 1\"]\ncure = \"fixed.toml\"\n";
     for (name, exit) in [("fixed.toml", 0), ("other.toml", 5)] {
-        let failing = scenario("failing", &[("4s", "1s")], &format!("{fault}{shows}"));
+        let failing = write_scenario("failing", &[("4s", "1s")], &format!("{fault}{shows}"));
         let variant = failing.with_file_name(name);
         fs::write(&variant, "title = \"A variant\"\nlike = \"failing.toml\"\n").unwrap();
-        assert_eq!(sweep(&variant, "0..4").1["exit"], exit, "{name}");
+        assert_eq!(run_sweep(&variant, "0..4").1["exit"], exit, "{name}");
     }
 }

@@ -4,27 +4,27 @@
 
 use std::process::{Command, Output};
 
-use crate::program::{example, root, wavetank};
+use crate::program::{build_example, project_root, run_wavetank};
 
-fn leaky(arguments: &[&str]) -> Output {
-    Command::new(example("leaky"))
+fn verify_leaky_example(arguments: &[&str]) -> Output {
+    Command::new(build_example("leaky"))
         .args(["verify", "sim/examples/leaky.toml", "--seed", "3"])
         .args(arguments)
-        .current_dir(root())
+        .current_dir(project_root())
         .output()
         .expect("the example was built")
 }
 
 #[test]
 fn deterministic_node_verifies() {
-    let output = leaky(&[]);
+    let output = verify_leaky_example(&[]);
     assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
 fn every_source_of_nondeterminism_is_found() {
     for bug in ["leak_hashmap", "leak_address", "leak_static"] {
-        let output = leaky(&["--plant", bug]);
+        let output = verify_leaky_example(&["--plant", bug]);
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(4), "{bug}: {output:?}");
         assert!(text.contains("NOT DETERMINISTIC"), "{bug}: {text}");
@@ -35,6 +35,6 @@ fn every_source_of_nondeterminism_is_found() {
 /// Everything else is perturbed.
 #[test]
 fn node_that_records_wall_clock_time_verifies() {
-    let output = wavetank(&["verify", "sim/tests/grid.toml", "--seed", "1"]);
+    let output = run_wavetank(&["verify", "sim/tests/grid.toml", "--seed", "1"]);
     assert!(output.status.success(), "{output:?}");
 }

@@ -8,20 +8,20 @@ use std::time::Duration;
 
 use broker::PartitionId;
 use broker::client::{
-    Cluster, Codec, Consumer, FetchOptions, Fetched, Options, Producer, ReadError,
+    Cluster, Codec, Consumer, FetchOptions, Fetched, Producer, ProducerOptions, ReadError,
 };
 use broker::event::RecordEvent;
 use bytes::Bytes;
-use host::settings::{Field, Settings, Text, Word as Choice};
+use host::settings::{Keyword as Choice, SettingField, Settings, Text};
 use host::unit::Size;
 use host::{CancelOnDrop, Mono, Thread};
-use seed::workload::{Client, Load, Workload};
+use seed::workload::{Client, Workload, WorkloadRun};
 use tokio::sync::mpsc;
 
-use crate::broker::kafka_content::pool;
+use crate::broker::kafka_content::content_pool;
 use crate::broker::kafka_records::{BatchRecorder, SharedTopicWrites, emit_reads};
-use crate::common::per_run::PerRun;
-use crate::common::values::{self, Content};
+use crate::common::per_run::PerRunWorkload;
+use crate::common::values::{self, ValueContent};
 
 /// The name of the thread that serves a client's connections.
 pub(crate) const IO_THREAD: &str = "client";
@@ -38,12 +38,12 @@ pub(crate) const MIN_TIME_PER_RECORD: Duration = Duration::from_micros(1);
 
 host::settings! {
     /// How a record's partition is chosen.
-    pub enum Partitioner { RoundRobin = "round_robin", Drawn = "drawn" }
+    pub enum Partitioner { RoundRobin = "round_robin", Random = "drawn" }
     /// Which replicas must have a batch before it is acknowledged (Kafka's `acks`).
     pub enum Acks { None = "0", Leader = "1", All = "all" }
 
     /// The parameters that all producer workloads share.
-    pub struct Common {
+    pub struct CommonProducerParams {
         /// The number of client processes, each on its own host.
         clients: u64 = "1", "1..1000";
         /// The topic to write to. It is created with the given `partitions` and `replicas`.
@@ -59,7 +59,7 @@ host::settings! {
         value_max: Size = "0B", "0B..1MB";
         /// The content of values: random bytes, a short repeating pattern, or JSON lines. This
         /// determines how well they compress.
-        content: Content = "random";
+        content: ValueContent = "random";
         /// How a record's partition is chosen: round-robin, or at random (`drawn`).
         partitioner: Partitioner = "round_robin";
         /// Which replicas must have a batch before it is acknowledged: none, the leader, or all
@@ -98,27 +98,27 @@ host::settings! {
 
 /// A workload's own parameters combined with the common ones, exposed as one flat list.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct WithCommon<A> {
-    pub(crate) own: A,
-    pub(crate) common: Common,
+pub(crate) struct WithCommonParams<A> {
+    pub(crate) specific: A,
+    pub(crate) common: CommonProducerParams,
 }
 
-impl<A: Settings> Settings for WithCommon<A> {
-    fn fields() -> Vec<Field> {
-        let mut fields = Common::fields();
+impl<A: Settings> Settings for WithCommonParams<A> {
+    fn fields() -> Vec<SettingField> {
+        let mut fields = CommonProducerParams::fields();
         fields.extend(A::fields());
         fields
     }
 
     fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
         match A::fields().iter().any(|f| f.name == name) {
-            true => self.own.set(name, text),
+            true => self.specific.set(name, text),
             false => self.common.set(name, text),
         }
     }
 
     fn get(&self, name: &str) -> Option<String> {
-        self.common.get(name).or_else(|| self.own.get(name))
+        self.common.get(name).or_else(|| self.specific.get(name))
     }
 }
 
@@ -135,10 +135,10 @@ pub(crate) fn validate_topic_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-impl Common {
+impl CommonProducerParams {
     /// Checks the constraints that the range of a single parameter cannot express.
     pub(crate) fn validate(&self) -> Result<(), String> {
-        values::sizes(self.value, self.value_max)?;
+        values::value_size_range(self.value, self.value_max)?;
         validate_topic_name(&self.topic.0)?;
         if self.idempotent && self.acks != Acks::All {
             return Err("idempotent producers need `acks = \"all\"`".into());
@@ -150,7 +150,7 @@ impl Common {
     }
 
     /// Returns `acks` as it is encoded in the Kafka protocol.
-    pub(crate) fn acks(&self) -> i16 {
+    pub(crate) fn wire_acks(&self) -> i16 {
         match self.acks {
             Acks::None => 0,
             Acks::Leader => 1,
@@ -159,14 +159,14 @@ impl Common {
     }
 
     /// Returns the minimum and maximum size of a value.
-    pub(crate) fn sizes(&self) -> (u64, u64) {
+    pub(crate) fn value_size_range(&self) -> (u64, u64) {
         (self.value.0, self.value.0.max(self.value_max.0))
     }
 
     /// Returns the producer options for these parameters.
-    pub(crate) fn options(&self) -> Options {
-        Options {
-            acks: self.acks(),
+    pub(crate) fn producer_options(&self) -> ProducerOptions {
+        ProducerOptions {
+            acks: self.wire_acks(),
             linger: self.linger,
             batch_size: self.batch_size.0,
             batch_records: self.records_per_batch,
@@ -178,13 +178,13 @@ impl Common {
             idempotent: self.idempotent,
             codec: Codec::named(self.compression.0).unwrap_or_default(),
             buffer_memory: self.buffer_memory.0,
-            ..Options::default()
+            ..ProducerOptions::default()
         }
     }
 
     /// Returns the thread that runs a client's application code. With an interpreter lock it is
     /// separate from the I/O thread, because connections wait for brokers and not for the lock.
-    pub(crate) fn thread(&self, client: &Client) -> Thread {
+    pub(crate) fn application_thread(&self, client: &Client) -> Thread {
         client.host.thread(if self.has_interpreter_lock() { "interpreter" } else { IO_THREAD })
     }
 
@@ -198,17 +198,18 @@ impl Common {
     }
 
     /// Connects a client to the cluster, creates the topic, and waits until it exists.
-    pub(crate) async fn connect(&self, client: &Client) -> Cluster {
+    pub(crate) async fn connect_and_create_topic(&self, client: &Client) -> Cluster {
         let thread = client.host.thread(IO_THREAD);
         let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
         let topic = &self.topic.0;
         let partitions = self.partitions as u32;
         let replicas = if self.replicas == 0 { -1 } else { self.replicas as i16 };
-        while cluster.create(topic, partitions, replicas, CREATE_TOPIC_TIMEOUT).await.is_err() {
+        while cluster.create_topic(topic, partitions, replicas, CREATE_TOPIC_TIMEOUT).await.is_err()
+        {
             // Too few brokers may be up yet.
             client.host.clock().sleep(CREATE_TOPIC_BACKOFF).await;
         }
-        cluster.topic(topic).await;
+        cluster.wait_for_topic(topic).await;
         cluster
     }
 }
@@ -217,12 +218,12 @@ impl Common {
 #[derive(Clone)]
 pub(crate) struct TopicProducer {
     pub(crate) producer: Arc<Producer>,
-    pub(crate) lanes: Arc<Vec<usize>>,
+    pub(crate) partition_indices: Arc<Vec<usize>>,
 }
 
-impl Common {
+impl CommonProducerParams {
     /// Creates producer number `producer` of a client that has `producers` in total.
-    pub(crate) fn producer(
+    pub(crate) fn new_producer(
         &self,
         client: &Client,
         cluster: &Cluster,
@@ -230,32 +231,45 @@ impl Common {
         written: &SharedTopicWrites,
     ) -> TopicProducer {
         let thread = client.host.thread(IO_THREAD);
-        self.producer_on((client, thread), cluster, (producer, producers), written, self.options())
+        self.new_producer_on_thread(
+            (client, thread),
+            cluster,
+            (producer, producers),
+            written,
+            self.producer_options(),
+        )
     }
 
     /// Creates a producer that runs on `thread` and uses `options`.
-    pub(crate) fn producer_on(
+    pub(crate) fn new_producer_on_thread(
         &self,
         (client, thread): (&Client, Thread),
         cluster: &Cluster,
-        (producer, producers): (u64, u64),
+        (producer_index, producer_count): (u64, u64),
         written: &SharedTopicWrites,
-        options: Options,
+        options: ProducerOptions,
     ) -> TopicProducer {
         let acks = options.acks;
         let idempotent = options.idempotent;
         let client = client.clone();
-        let written = written.clone();
-        let kind = self.content;
+        let topic_writes = written.clone();
+        let content_kind = self.content;
         let host = client.host.clone();
-        let recorder =
-            BatchRecorder { client, producer, producers, written, kind, acks, idempotent };
+        let recorder = BatchRecorder {
+            client,
+            producer_index,
+            producer_count,
+            topic_writes,
+            content_kind,
+            acks,
+            idempotent,
+        };
         let producer = Producer::new(&host, thread, cluster, options, Arc::new(recorder));
         // Another client may have created the topic with fewer partitions.
         let partitions = cluster.partitions(&self.topic.0).unwrap_or(u32::MAX);
         let places = (0..partitions.min(self.partitions as u32)).map(|at| self.topic_partition(at));
-        let lanes = places.map(|place| producer.lane(&place)).collect();
-        TopicProducer { producer: Arc::new(producer), lanes: Arc::new(lanes) }
+        let lanes = places.map(|place| producer.partition_index(&place)).collect();
+        TopicProducer { producer: Arc::new(producer), partition_indices: Arc::new(lanes) }
     }
 }
 
@@ -289,39 +303,44 @@ pub(crate) async fn join_on_threads<F: Future<Output = ()> + Send + 'static>(
 
 /// The per-run state of a producer workload.
 pub(crate) struct ProducerLoad<A> {
-    pub(crate) params: WithCommon<A>,
-    pub(crate) kind: Content,
-    pub(crate) pool: Bytes,
-    pub(crate) written: SharedTopicWrites,
+    pub(crate) params: WithCommonParams<A>,
+    pub(crate) content_kind: ValueContent,
+    pub(crate) content_pool: Bytes,
+    pub(crate) topic_writes: SharedTopicWrites,
 }
 
 /// Builds a producer workload from its parameters.
-pub(crate) fn producer_workload<A: Settings>(params: WithCommon<A>) -> impl Workload
+pub(crate) fn producer_workload<A: Settings>(params: WithCommonParams<A>) -> impl Workload
 where
-    ProducerLoad<A>: Load,
+    ProducerLoad<A>: WorkloadRun,
 {
-    let clients = params.common.clients;
-    let kind = params.common.content;
-    let start = move || {
+    let client_count = params.common.clients;
+    let content_kind = params.common.content;
+    let new_load = move || {
         let params = params.clone();
-        let pool = pool(kind);
-        ProducerLoad { params, kind, pool, written: SharedTopicWrites::default() }
+        let content_pool = content_pool(content_kind);
+        ProducerLoad {
+            params,
+            content_kind,
+            content_pool,
+            topic_writes: SharedTopicWrites::default(),
+        }
     };
-    PerRun { clients, start }
+    PerRunWorkload { client_count, new_load }
 }
 
 /// Returns the timestamp of a record submitted at `now`, in ms since the Unix epoch. It is
 /// monotonic time added to a fixed date, so that a run's events do not depend on the real date.
-pub(crate) fn time_ms(now: Mono) -> i64 {
+pub(crate) fn record_timestamp_ms(now: Mono) -> i64 {
     BASE_TIMESTAMP_MS + (now.0 / 1_000_000) as i64
 }
 
-impl Common {
+impl CommonProducerParams {
     /// Returns the reason why the producers tested nothing, if none of their records was
     /// acknowledged.
-    pub(crate) fn untested(&self, written: &SharedTopicWrites) -> Option<String> {
+    pub(crate) fn untested_reason(&self, written: &SharedTopicWrites) -> Option<String> {
         let topic = &self.topic.0;
-        let sent = written.partitions.load(Ordering::Relaxed) != 0;
+        let sent = written.sent_partition_mask.load(Ordering::Relaxed) != 0;
         if !sent && written.too_few_brokers.load(Ordering::Relaxed) {
             let replicas = self.replicas;
             return Some(format!(
@@ -329,14 +348,17 @@ impl Common {
             ));
         }
         let what = if sent { "acknowledged" } else { "sent; check that the nodes are brokers" };
-        written.progress.is_stuck().then(|| format!("no record for the topic `{topic}` was {what}"))
+        written
+            .successes
+            .is_stuck_without_faults()
+            .then(|| format!("no record for the topic `{topic}` was {what}"))
     }
 
-    /// Registers the start of a producer's workload, for [`Common::untested`] and for the topic's
+    /// Registers the start of a producer's workload, for [`CommonProducerParams::untested_reason`] and for the topic's
     /// consumers.
-    pub(crate) fn declare(&self, client: &Client, written: &SharedTopicWrites) {
+    pub(crate) fn register_producer_start(&self, client: &Client, written: &SharedTopicWrites) {
         client.declare_topic(&self.topic.0);
-        written.progress.start(client);
+        written.successes.record_client_start(client);
         let too_few = self.replicas > client.members.all.len() as u64;
         written.too_few_brokers.store(too_few, Ordering::Relaxed);
     }
@@ -349,7 +371,7 @@ impl Common {
         }
         let thread = client.host.thread(IO_THREAD);
         let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
-        let written = written.partitions.load(Ordering::Relaxed);
+        let written = written.sent_partition_mask.load(Ordering::Relaxed);
         let read_partition = |partition| {
             let consumer = Consumer::new(&client.host, &thread, &cluster, FetchOptions::default());
             let client = client.clone();
@@ -378,11 +400,11 @@ mod tests {
     #[test]
     fn invalid_parameters_are_rejected() {
         let with = |key: &str, text: &str| {
-            let mut common = Common::default();
+            let mut common = CommonProducerParams::default();
             common.set(key, text).expect("the value is valid");
             common
         };
-        assert!(Common::default().validate().is_ok());
+        assert!(CommonProducerParams::default().validate().is_ok());
         assert!(with("topic", "a b").validate().unwrap_err().contains("`a b`"));
         assert!(with("value_max", "100B").validate().unwrap_err().contains("value_max"));
         let mut common = with("idempotent", "on");
@@ -397,8 +419,8 @@ mod tests {
     #[test]
     fn combined_parameters_have_no_duplicate_names() {
         for fields in [
-            WithCommon::<crate::broker::kafka_async::Params>::fields(),
-            WithCommon::<crate::broker::kafka_sync::Params>::fields(),
+            WithCommonParams::<crate::broker::kafka_async::KafkaAsyncParams>::fields(),
+            WithCommonParams::<crate::broker::kafka_sync::KafkaSyncParams>::fields(),
         ] {
             let mut names: Vec<&str> = fields.iter().map(|f| f.name).collect();
             names.sort_unstable();

@@ -17,22 +17,22 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::unit::{Span, nanos};
+use host::unit::{DurationRange, nanos};
 use host::{CancelOnDrop, Mono, Rng, Thread, Work};
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::broker::kafka::{
-    self, MIN_TIME_PER_RECORD, Partitioner, ProducerLoad, TopicProducer, WithCommon,
+    self, MIN_TIME_PER_RECORD, Partitioner, ProducerLoad, TopicProducer, WithCommonParams,
 };
-use crate::broker::kafka_records::{self, HEADER_LEN, number, writer};
+use crate::broker::kafka_records::{self, VALUE_HEADER_LEN, make_record_number, make_writer_id};
 use crate::common::timing;
 
 /// The number of records per burst when `rate` is 0.
-const BURST: u64 = 64;
+const UNPACED_BURST_RECORDS: u64 = 64;
 
 host::settings! {
     /// The parameters of `kafka_async`, in addition to the common ones.
-    pub struct Params {
+    pub struct KafkaAsyncParams {
         /// Records per second across all clients. 0 means as fast as the buffers allow.
         rate: u64 = "1000", "0..100000000";
         /// The total number of records across all clients. 0 means no limit until the load phase
@@ -41,16 +41,16 @@ host::settings! {
         /// The time between two bursts of records.
         tick: Duration = "1ms", "1us..10s";
         /// The pause after each burst when `rate` is 0.
-        think: Span = "0ns", "0ns..1h";
+        think: DurationRange = "0ns", "0ns..1h";
     }
 }
 
 pub const ABOUT: &str = "Clients submit records at a fixed rate to a producer, which sends them to the brokers in \
      batches.";
 
-pub fn make(params: WithCommon<Params>) -> Result<impl Workload, String> {
+pub fn make_workload(params: WithCommonParams<KafkaAsyncParams>) -> Result<impl Workload, String> {
     params.common.validate()?;
-    let max_value_size = params.common.sizes().1;
+    let max_value_size = params.common.value_size_range().1;
     if max_value_size > params.common.buffer_memory.0 {
         return Err("`buffer_memory` must hold at least one value".into());
     }
@@ -58,41 +58,44 @@ pub fn make(params: WithCommon<Params>) -> Result<impl Workload, String> {
 }
 
 /// The schedule on which one client submits its records.
-struct Schedule {
+struct SubmitSchedule {
     /// Records per second across all clients.
-    rate: u64,
-    clients: u64,
-    index: u64,
+    total_records_per_sec: u64,
+    client_count: u64,
+    client_index: u64,
     /// The number of records for this client, or `None` if unlimited.
-    count: Option<u64>,
-    tick: Duration,
-    began: Mono,
+    record_limit: Option<u64>,
+    burst_interval: Duration,
+    started_at: Mono,
 }
 
-impl Schedule {
+impl SubmitSchedule {
     /// Returns how many records this client must have submitted by the end of burst number `bursts`
     /// (0-based), and when that burst is due.
-    fn due(&self, bursts: u64) -> (u64, Mono) {
-        let limit = self.count.unwrap_or(u64::MAX);
-        if self.rate == 0 {
-            return ((bursts + 1).saturating_mul(BURST).min(limit), self.began);
+    fn quota_and_due_time(&self, bursts: u64) -> (u64, Mono) {
+        let limit = self.record_limit.unwrap_or(u64::MAX);
+        if self.total_records_per_sec == 0 {
+            return (
+                (bursts + 1).saturating_mul(UNPACED_BURST_RECORDS).min(limit),
+                self.started_at,
+            );
         }
         // Records are assigned to clients round-robin, so that even a low rate is spread across
         // them.
-        let elapsed = u128::from(nanos(self.tick)) * u128::from(bursts + 1);
-        let all =
-            u64::try_from(elapsed * u128::from(self.rate) / 1_000_000_000).unwrap_or(u64::MAX);
-        let own = (all + self.clients - 1 - self.index) / self.clients;
+        let elapsed = u128::from(nanos(self.burst_interval)) * u128::from(bursts + 1);
+        let all = u64::try_from(elapsed * u128::from(self.total_records_per_sec) / 1_000_000_000)
+            .unwrap_or(u64::MAX);
+        let own = (all + self.client_count - 1 - self.client_index) / self.client_count;
         let at = Duration::from_nanos(u64::try_from(elapsed).unwrap_or(u64::MAX));
-        (own.min(limit), self.began + at)
+        (own.min(limit), self.started_at + at)
     }
 
     fn is_done(&self, submitted: u64) -> bool {
-        self.count.is_some_and(|count| submitted >= count)
+        self.record_limit.is_some_and(|count| submitted >= count)
     }
 }
 
-impl ProducerLoad<Params> {
+impl ProducerLoad<KafkaAsyncParams> {
     /// Submits all of a client's records on schedule.
     async fn submit_records(
         &self,
@@ -100,19 +103,26 @@ impl ProducerLoad<Params> {
         thread: &Thread,
         topic_producer: &TopicProducer,
     ) {
-        let own = &self.params.own;
+        let own = &self.params.specific;
         let common = &self.params.common;
         let clock = client.host.clock();
         let clients = common.clients;
-        let index = client.index;
-        let client_count = |count: u64| (count + clients - 1 - index) / clients;
-        let count = (own.count > 0).then(|| client_count(own.count));
-        let began = clock.now();
-        let pace = Schedule { rate: own.rate, clients, index, count, tick: own.tick, began };
+        let client_index = client.index;
+        let client_count = |count: u64| (count + clients - 1 - client_index) / clients;
+        let record_limit = (own.count > 0).then(|| client_count(own.count));
+        let started_at = clock.now();
+        let pace = SubmitSchedule {
+            total_records_per_sec: own.rate,
+            client_count: clients,
+            client_index,
+            record_limit,
+            burst_interval: own.tick,
+            started_at,
+        };
         let mut burst = 0;
         let mut submitted = 0;
         while !pace.is_done(submitted) {
-            let (due, at) = pace.due(burst);
+            let (due, at) = pace.quota_and_due_time(burst);
             clock.sleep_until(at).await;
             if due > submitted {
                 let began = clock.now();
@@ -137,10 +147,10 @@ impl ProducerLoad<Params> {
         rng: &mut Rng,
     ) {
         let common = &self.params.common;
-        let (min, max) = common.sizes();
-        let is_random = common.partitioner == Partitioner::Drawn;
-        let writer = writer(client.number, 0);
-        kafka_records::submit(client, records.end - records.start);
+        let (min, max) = common.value_size_range();
+        let is_random = common.partitioner == Partitioner::Random;
+        let writer = make_writer_id(client.number, 0);
+        kafka_records::emit_submitted(client, records.end - records.start);
         for record in records {
             let len = if min == max { min } else { rng.between(min, max) };
             let partition = match is_random {
@@ -150,27 +160,32 @@ impl ProducerLoad<Params> {
             if common.has_interpreter_lock() {
                 thread.run(Work { kind: "interpreter_alone", bytes: len }, || ()).await;
             }
-            let at = partition as usize % topic_producer.lanes.len();
-            let room = topic_producer.producer.room(len).await;
-            let time = kafka::time_ms(client.host.now());
+            let at = partition as usize % topic_producer.partition_indices.len();
+            let room = topic_producer.producer.reserve_buffer(len).await;
+            let time = kafka::record_timestamp_ms(client.host.now());
             let value = |sequence| {
-                let number = number(self.kind, at as u32, sequence);
-                kafka_records::value(&self.pool, writer, number, len - HEADER_LEN)
+                let number = make_record_number(self.content_kind, at as u32, sequence);
+                kafka_records::record_value_parts(
+                    &self.content_pool,
+                    writer,
+                    number,
+                    len - VALUE_HEADER_LEN,
+                )
             };
-            topic_producer.producer.put(topic_producer.lanes[at], room, time, value);
+            topic_producer.producer.put(topic_producer.partition_indices[at], room, time, value);
         }
     }
 }
 
-impl Load for ProducerLoad<Params> {
+impl WorkloadRun for ProducerLoad<KafkaAsyncParams> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
-            common.declare(&client, &self.written);
+            common.register_producer_start(&client, &self.topic_writes);
             timing::stagger_start(&client, common.stagger).await;
-            let thread = common.thread(&client);
-            let cluster = common.connect(&client).await;
-            let topic_producer = common.producer(&client, &cluster, (0, 1), &self.written);
+            let thread = common.application_thread(&client);
+            let cluster = common.connect_and_create_topic(&client).await;
+            let topic_producer = common.new_producer(&client, &cluster, (0, 1), &self.topic_writes);
             let load = self.clone();
             let task_client = client.clone();
             let task_thread = thread.clone();
@@ -189,7 +204,7 @@ impl Load for ProducerLoad<Params> {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.params.common.read_back(&client, &self.written).await })
+        Box::pin(async move { self.params.common.read_back(&client, &self.topic_writes).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -197,7 +212,7 @@ impl Load for ProducerLoad<Params> {
     }
 
     fn untested(&self) -> Option<String> {
-        self.params.common.untested(&self.written)
+        self.params.common.untested_reason(&self.topic_writes)
     }
 }
 
@@ -207,28 +222,37 @@ mod tests {
 
     #[test]
     fn rate_is_the_total_across_clients() {
-        let pace = |index| Schedule {
-            rate: 1_000,
-            clients: 3,
-            index,
-            count: None,
-            tick: Duration::from_millis(10),
-            began: Mono(5),
+        let pace = |client_index| SubmitSchedule {
+            total_records_per_sec: 1_000,
+            client_count: 3,
+            client_index,
+            record_limit: None,
+            burst_interval: Duration::from_millis(10),
+            started_at: Mono(5),
         };
         for bursts in 0..200 {
-            let due: u64 = (0..3).map(|index| pace(index).due(bursts).0).sum();
+            let due: u64 = (0..3).map(|index| pace(index).quota_and_due_time(bursts).0).sum();
             assert_eq!(due, 10 * (bursts + 1));
-            assert_eq!(pace(0).due(bursts).1, Mono(5) + Duration::from_millis(10 * (bursts + 1)));
+            assert_eq!(
+                pace(0).quota_and_due_time(bursts).1,
+                Mono(5) + Duration::from_millis(10 * (bursts + 1))
+            );
         }
     }
 
     #[test]
     fn schedule_ends_after_count_records() {
-        let tick = Duration::from_millis(1);
-        for rate in [0, 10, 1_000_000] {
-            let pace =
-                Schedule { rate, clients: 2, index: 1, count: Some(7), tick, began: Mono(0) };
-            let (due, _) = pace.due(10_000);
+        let burst_interval = Duration::from_millis(1);
+        for total_records_per_sec in [0, 10, 1_000_000] {
+            let pace = SubmitSchedule {
+                total_records_per_sec,
+                client_count: 2,
+                client_index: 1,
+                record_limit: Some(7),
+                burst_interval,
+                started_at: Mono(0),
+            };
+            let (due, _) = pace.quota_and_due_time(10_000);
             assert_eq!(due, 7);
             assert!(pace.is_done(due) && !pace.is_done(6));
         }

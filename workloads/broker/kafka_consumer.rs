@@ -11,22 +11,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::PartitionId;
-use broker::client::{Begin, Cluster, Consumer, FetchOptions};
+use broker::client::{Cluster, Consumer, FetchOptions, StartPosition};
 use host::settings::Text;
 use host::unit::Size;
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::broker::{kafka, kafka_records};
-use crate::common::per_run::PerRun;
-use crate::common::progress::Progress;
+use crate::common::per_run::PerRunWorkload;
+use crate::common::progress::SuccessTracker;
 use crate::common::timing;
 
 host::settings! {
     /// Where in each partition a client starts to read.
-    pub enum From { Start = "start", End = "end" }
+    pub enum StartFrom { Start = "start", End = "end" }
 
     /// The parameters of `kafka_consumer`.
-    pub struct Params {
+    pub struct KafkaConsumerParams {
         /// The number of clients. Each one reads every record.
         clients: u64 = "1", "1..1000";
         /// The topic to read. If it does not exist, the first read creates it with the brokers'
@@ -35,7 +35,7 @@ host::settings! {
         /// The number of partitions to read.
         partitions: u64 = "3", "1..64";
         /// Where in each partition a client starts to read.
-        from: From = "start";
+        from: StartFrom = "start";
         /// The maximum time that a fetch waits for records.
         wait: Duration = "500ms", "0ns..1min";
         /// The minimum number of bytes that a fetch waits for.
@@ -53,37 +53,42 @@ host::settings! {
 
 pub const ABOUT: &str = "Clients read a topic's partitions in order while producers write to them.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
+pub fn make_workload(params: KafkaConsumerParams) -> Result<impl Workload, String> {
     kafka::validate_topic_name(&params.topic.0)?;
-    let clients = params.clients;
-    let start = move || KafkaConsumer { params: params.clone(), progress: Progress::default() };
-    Ok(PerRun { clients, start })
+    let client_count = params.clients;
+    let new_load =
+        move || KafkaConsumerLoad { params: params.clone(), successes: SuccessTracker::default() };
+    Ok(PerRunWorkload { client_count, new_load })
 }
 
-struct KafkaConsumer {
-    params: Params,
-    progress: Progress,
+struct KafkaConsumerLoad {
+    params: KafkaConsumerParams,
+    successes: SuccessTracker,
 }
 
-impl KafkaConsumer {
-    fn start_positions(&self) -> Vec<(PartitionId, Begin)> {
-        let begin = if self.params.from == From::End { Begin::End } else { Begin::Start };
+impl KafkaConsumerLoad {
+    fn start_positions(&self) -> Vec<(PartitionId, StartPosition)> {
+        let begin = if self.params.from == StartFrom::End {
+            StartPosition::End
+        } else {
+            StartPosition::Start
+        };
         let place = |partition| (PartitionId::new(&self.params.topic.0, partition), begin);
         (0..self.params.partitions as u32).map(place).collect()
     }
 
     fn fetch_options(&self) -> FetchOptions {
-        let Params { wait, request_timeout, .. } = self.params;
+        let KafkaConsumerParams { wait, request_timeout, .. } = self.params;
         let min_bytes = self.params.min_bytes.0;
         let max_bytes = self.params.max_bytes.0;
         FetchOptions { wait, min_bytes, max_bytes, request_timeout }
     }
 }
 
-impl Load for KafkaConsumer {
+impl WorkloadRun for KafkaConsumerLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            self.progress.start(&client);
+            self.successes.record_client_start(&client);
             timing::stagger_start(&client, self.params.stagger).await;
             let clock = client.host.clock();
             let thread = client.host.thread(kafka::IO_THREAD);
@@ -94,7 +99,7 @@ impl Load for KafkaConsumer {
             let read = records.clone();
             let load = self.clone();
             let follow = consumer.follow(self.start_positions(), move |fetched| {
-                load.progress.note(!fetched.records.is_empty());
+                load.successes.record_outcome(!fetched.records.is_empty());
                 read.fetch_add(fetched.records.len() as u64, Ordering::Relaxed);
                 kafka_records::emit_reads(&task_client, &fetched, false);
             });
@@ -105,7 +110,7 @@ impl Load for KafkaConsumer {
             let mut before = None;
             while before != Some(records.load(Ordering::Relaxed)) {
                 before = Some(records.load(Ordering::Relaxed));
-                clock.within(self.params.quiet, follow.as_mut()).await;
+                clock.timeout(self.params.quiet, follow.as_mut()).await;
             }
         })
     }
@@ -115,7 +120,7 @@ impl Load for KafkaConsumer {
     }
 
     fn untested(&self) -> Option<String> {
-        let why = self.progress.unread(&self.params.topic.0)?;
+        let why = self.successes.nothing_read_reason(&self.params.topic.0)?;
         Some(format!("`kafka_consumer` {why}"))
     }
 }

@@ -8,21 +8,21 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use host::unit::Ratio;
 
-use crate::common::values::{self, Content};
+use crate::common::values::{self, ValueContent};
 
 /// The size of the JSON pool in bytes. Values are taken from at most this many bytes of any pool.
 const JSON_POOL_LEN: usize = 4 << 20;
 /// The maximum content length of a value, in bytes.
 pub(crate) const MAX_CONTENT_LEN: usize = 1 << 20;
 
-static JSON: LazyLock<Bytes> = LazyLock::new(|| json_lines(JSON_POOL_LEN).into());
+static JSON_POOL: LazyLock<Bytes> = LazyLock::new(|| generate_json_lines(JSON_POOL_LEN).into());
 
 /// Returns the pool for a kind of content.
-pub(crate) fn pool(kind: Content) -> Bytes {
+pub(crate) fn content_pool(kind: ValueContent) -> Bytes {
     match kind {
-        Content::Random => values::POOL.clone(),
-        Content::Pattern => values::pool(kind, Ratio(0)),
-        Content::Json => JSON.clone(),
+        ValueContent::Random => values::RANDOM_POOL.clone(),
+        ValueContent::Pattern => values::value_pool(kind, Ratio(0)),
+        ValueContent::Json => JSON_POOL.clone(),
     }
 }
 
@@ -41,17 +41,17 @@ fn splitmix64(n: u64) -> u64 {
 }
 
 /// Generates `len` bytes of a JSON event log, with recurring names and varying numbers.
-fn json_lines(len: usize) -> Vec<u8> {
-    const ACTIONS: [&str; 5] = ["view", "click", "search", "purchase", "logout"];
-    const PAGES: [&str; 6] = ["/", "/cart", "/search", "/item", "/account", "/help"];
+fn generate_json_lines(len: usize) -> Vec<u8> {
+    const EVENT_ACTION_NAMES: [&str; 5] = ["view", "click", "search", "purchase", "logout"];
+    const EVENT_PAGE_NAMES: [&str; 6] = ["/", "/cart", "/search", "/item", "/account", "/help"];
     let mut out = Vec::with_capacity(len + 256);
     for n in 0.. {
         if out.len() >= len {
             break;
         }
         let bits = splitmix64(n);
-        let action = ACTIONS[(bits % 5) as usize];
-        let page = PAGES[(bits >> 8) as usize % 6];
+        let action = EVENT_ACTION_NAMES[(bits % 5) as usize];
+        let page = EVENT_PAGE_NAMES[(bits >> 8) as usize % 6];
         let user = (bits >> 16) % 50_000;
         let session = splitmix64(bits) >> 16;
         let cents = (bits >> 40) % 100_000;
@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn longest_value_always_fits_in_the_pool() {
-        for kind in Content::ALL.iter().copied() {
-            let pool = pool(kind);
+        for kind in ValueContent::ALL.iter().copied() {
+            let pool = content_pool(kind);
             for number in 0..200 {
                 let start = content_offset(&pool, number * 7, number);
                 assert!(pool.get(start..start + MAX_CONTENT_LEN).is_some(), "{kind:?}");
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn json_pool_has_one_object_per_line() {
-        let pool = pool(Content::Json);
+        let pool = content_pool(ValueContent::Json);
         let text = std::str::from_utf8(&pool).expect("ASCII");
         let whole: Vec<&str> = text.lines().take(1_000).collect();
         assert!(whole.iter().all(|line| line.starts_with("{\"id\":") && line.ends_with('}')));

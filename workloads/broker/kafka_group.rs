@@ -11,16 +11,18 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::PartitionId;
-use broker::client::{Begin, Cluster, FetchOptions, Fetched, Member, Membership, ProcessingTime};
+use broker::client::{
+    Cluster, FetchOptions, Fetched, GroupMemberConfig, Member, ProcessingTime, StartPosition,
+};
 use broker::event::GroupEvent;
 use host::Mono;
 use host::settings::Text;
-use host::unit::{Ratio, Size, Span};
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use host::unit::{DurationRange, Ratio, Size};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::broker::{kafka, kafka_records};
-use crate::common::per_run::PerRun;
-use crate::common::progress::Progress;
+use crate::common::per_run::PerRunWorkload;
+use crate::common::progress::SuccessTracker;
 use crate::common::timing;
 
 /// The timeout for fetching the committed offsets after the final power loss.
@@ -28,12 +30,12 @@ const READ_BACK_TIMEOUT: Duration = Duration::from_secs(8);
 
 host::settings! {
     /// The rebalance protocol.
-    pub enum Rebalance { Eager = "eager", Cooperative = "cooperative" }
+    pub enum RebalanceProtocol { Eager = "eager", Cooperative = "cooperative" }
     /// Where a group starts to read if it has no committed offset.
-    pub enum From { Start = "start", End = "end" }
+    pub enum AutoOffsetReset { Start = "start", End = "end" }
 
     /// The parameters of `kafka_group`.
-    pub struct Params {
+    pub struct KafkaGroupParams {
         /// The number of group members.
         clients: u64 = "3", "1..1000";
         /// The group id.
@@ -44,7 +46,7 @@ host::settings! {
         partitions: u64 = "3", "1..1000";
         /// The rebalance protocol. With `eager`, members revoke all partitions before a rebalance.
         /// With `cooperative`, they continue to read the partitions they keep.
-        rebalance: Rebalance = "eager";
+        rebalance: RebalanceProtocol = "eager";
         /// Whether members use static membership (KIP-345), which lets them rejoin without a
         /// rebalance.
         named: bool = "off";
@@ -58,20 +60,20 @@ host::settings! {
         /// records.
         commit_every: Duration = "5s", "0ns..1h";
         /// Where the group starts to read if it has no committed offset.
-        from: From = "start";
+        from: AutoOffsetReset = "start";
         /// How long a member takes to process the records of one fetch.
-        work: Span = "0ns", "0ns..1h";
+        work: DurationRange = "0ns", "0ns..1h";
         /// The percentage of fetches on which a member stalls. A stalled member sends no
         /// heartbeats.
         stalls: Ratio = "0%", "0%..100%";
         /// How long a stall lasts.
-        stall: Span = "1s", "0ns..1h";
+        stall: DurationRange = "1s", "0ns..1h";
         /// How long a member stays in the group before it leaves. With 0 it stays until the end.
-        stays: Span = "0ns", "0ns..1h";
+        stays: DurationRange = "0ns", "0ns..1h";
         /// Whether a departing member sends LeaveGroup. If off, it disappears silently.
         leaves: bool = "on";
         /// How long a member stays away before it rejoins.
-        away: Span = "100ms", "0ns..1h";
+        away: DurationRange = "100ms", "0ns..1h";
         /// The time from the start of the load phase after which members no longer leave or stall.
         /// With 0 they never stop doing so.
         calm_after: Duration = "0ns", "0ns..1d";
@@ -89,56 +91,61 @@ host::settings! {
 pub const ABOUT: &str =
     "Consumers read a topic as a group. Members join, leave, commit offsets and stall.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
+pub fn make_workload(params: KafkaGroupParams) -> Result<impl Workload, String> {
     kafka::validate_topic_name(&params.topic.0)?;
     if params.heartbeat >= params.session {
         return Err("`heartbeat` must be shorter than `session`".into());
     }
-    let clients = params.clients;
-    Ok(PerRun {
-        clients,
-        start: move || KafkaGroup { params: params.clone(), ..KafkaGroup::default() },
+    let client_count = params.clients;
+    Ok(PerRunWorkload {
+        client_count,
+        new_load: move || KafkaGroupLoad { params: params.clone(), ..KafkaGroupLoad::default() },
     })
 }
 
 #[derive(Default)]
-struct KafkaGroup {
-    params: Params,
+struct KafkaGroupLoad {
+    params: KafkaGroupParams,
     /// The topic's partition count, or 0 until a member has looked it up.
-    partitions: AtomicU32,
-    progress: Progress,
+    partition_count: AtomicU32,
+    successes: SuccessTracker,
 }
 
-impl KafkaGroup {
-    fn membership(&self, client: &Client) -> Membership {
-        let Params { session, rebalance_timeout, heartbeat, commit_every, .. } = self.params;
-        let Params { wait, request_timeout, max_bytes, .. } = self.params;
-        Membership {
+impl KafkaGroupLoad {
+    fn member_config(&self, client: &Client) -> GroupMemberConfig {
+        let KafkaGroupParams { session, rebalance_timeout, heartbeat, commit_every, .. } =
+            self.params;
+        let KafkaGroupParams { wait, request_timeout, max_bytes, .. } = self.params;
+        GroupMemberConfig {
             group: self.params.group.0.as_str().into(),
             topics: vec![self.params.topic.0.as_str().into()],
             instance: self.params.named.then(|| format!("member-{}", client.index)),
-            cooperative: self.params.rebalance == Rebalance::Cooperative,
+            cooperative: self.params.rebalance == RebalanceProtocol::Cooperative,
             session,
             rebalance: rebalance_timeout,
             heartbeat,
             leaves: self.params.leaves,
             commit_every,
-            begin: if self.params.from == From::End { Begin::End } else { Begin::Start },
+            begin: if self.params.from == AutoOffsetReset::End {
+                StartPosition::End
+            } else {
+                StartPosition::Start
+            },
             patience: FetchOptions { wait, min_bytes: 1, max_bytes: max_bytes.0, request_timeout },
         }
     }
 
     /// Whether `calm_after` has elapsed since `began`, so that members no longer leave or stall.
-    fn is_calm(&self, client: &Client, began: Mono) -> bool {
+    fn has_churn_ended(&self, client: &Client, began: Mono) -> bool {
         let after = self.params.calm_after;
         !after.is_zero() && client.host.now().since(began) > after
     }
 
     /// Samples the processing time and stall time for batch number `batch`.
-    fn processing_time(&self, client: &Client, began: Mono, batch: u64) -> ProcessingTime {
+    fn sample_processing_time(&self, client: &Client, began: Mono, batch: u64) -> ProcessingTime {
         let mut rng = client.host.rng("group_work", batch);
         let works = timing::sample_span(self.params.work, &mut rng);
-        match rng.chance(self.params.stalls.0) && !self.is_calm(client, began) {
+        match rng.chance(self.params.stalls.0) && !self.has_churn_ended(client, began) {
             true => {
                 ProcessingTime { works, stands: timing::sample_span(self.params.stall, &mut rng) }
             }
@@ -147,33 +154,38 @@ impl KafkaGroup {
     }
 }
 
-impl Load for KafkaGroup {
+impl WorkloadRun for KafkaGroupLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let clock = client.host.clock();
             let began = clock.now();
-            self.progress.start(&client);
+            self.successes.record_client_start(&client);
             timing::stagger_start(&client, self.params.stagger).await;
             let thread = client.host.thread(kafka::IO_THREAD);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
-            let partitions = cluster.topic(&self.params.topic.0).await;
-            self.partitions.fetch_max(partitions, Ordering::Relaxed);
-            let mut member = Member::new(&client.host, &thread, &cluster, self.membership(&client));
+            let partitions = cluster.wait_for_topic(&self.params.topic.0).await;
+            self.partition_count.fetch_max(partitions, Ordering::Relaxed);
+            let mut member =
+                Member::new(&client.host, &thread, &cluster, self.member_config(&client));
             let batches = AtomicU64::new(0);
             for life in 0.. {
                 let mut rng = client.host.rng("group_life", life);
                 let stays = timing::sample_span(self.params.stays, &mut rng);
-                let stays = if stays.is_zero() || self.is_calm(&client, began) {
+                let stays = if stays.is_zero() || self.has_churn_ended(&client, began) {
                     Duration::MAX
                 } else {
                     stays
                 };
                 let process = |fetched: &Fetched<'_>| {
-                    self.progress.note(!fetched.records.is_empty());
+                    self.successes.record_outcome(!fetched.records.is_empty());
                     kafka_records::emit_reads(&client, fetched, false);
-                    self.processing_time(&client, began, batches.fetch_add(1, Ordering::Relaxed))
+                    self.sample_processing_time(
+                        &client,
+                        began,
+                        batches.fetch_add(1, Ordering::Relaxed),
+                    )
                 };
-                member.take_part(clock.now() + stays, process).await;
+                member.consume_until(clock.now() + stays, process).await;
                 clock.sleep(timing::sample_span(self.params.away, &mut rng)).await;
             }
         })
@@ -190,7 +202,7 @@ impl Load for KafkaGroup {
             let place = |partition| PartitionId::new(&self.params.topic.0, partition);
             // Members commit offsets for all partitions of the topic, regardless of `partitions`.
             let partitions =
-                self.partitions.load(Ordering::Relaxed).max(self.params.partitions as u32);
+                self.partition_count.load(Ordering::Relaxed).max(self.params.partitions as u32);
             let places: Vec<PartitionId> = (0..partitions).map(place).collect();
             for place in &places {
                 client.host.emit(GroupEvent::Asks { place: place.clone(), group: group.clone() });
@@ -212,7 +224,7 @@ impl Load for KafkaGroup {
     }
 
     fn untested(&self) -> Option<String> {
-        let why = self.progress.unread(&self.params.topic.0)?;
+        let why = self.successes.nothing_read_reason(&self.params.topic.0)?;
         Some(format!("the group `{}` {why}", self.params.group.0))
     }
 }

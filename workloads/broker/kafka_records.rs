@@ -9,25 +9,25 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use broker::client::{Batch, Fetched, Outcome, RetryOverrides, Witness};
+use broker::client::{BatchInfo, BatchObserver, BatchOutcome, Fetched, RetryOverrides};
 use broker::event::{ProducerEvent, RecordEvent};
 use bytes::Bytes;
-use seed::event::OpEnd;
+use seed::event::OpOutcome;
 use seed::workload::Client;
 
-use crate::broker::kafka_content::{content_offset, pool};
-use crate::common::progress::Progress;
-use crate::common::values::Content;
+use crate::broker::kafka_content::{content_offset, content_pool};
+use crate::common::progress::SuccessTracker;
+use crate::common::values::ValueContent;
 
 /// The length of a value's header, which holds the writer id and the record number.
-pub(crate) const HEADER_LEN: u64 = 16;
+pub(crate) const VALUE_HEADER_LEN: u64 = 16;
 /// The bit positions of the partition and of the content kind within a record number.
 const PARTITION_SHIFT: u32 = 40;
-const KIND_SHIFT: u32 = 60;
+const CONTENT_KIND_SHIFT: u32 = 60;
 /// The bit position of the producer's index within a writer id.
 const PRODUCER_SHIFT: u32 = 32;
 /// The writer id reported for a record whose value is corrupt.
-const CORRUPT: u64 = u64::MAX;
+const CORRUPT_WRITER_ID: u64 = u64::MAX;
 
 /// A shared handle to a workload's [`TopicWrites`].
 pub(crate) type SharedTopicWrites = Arc<TopicWrites>;
@@ -36,27 +36,27 @@ pub(crate) type SharedTopicWrites = Arc<TopicWrites>;
 #[derive(Default)]
 pub(crate) struct TopicWrites {
     /// A bitmask of the partitions to which a batch was sent.
-    pub(crate) partitions: AtomicU64,
+    pub(crate) sent_partition_mask: AtomicU64,
     /// Whether any batch was acknowledged.
-    pub(crate) progress: Progress,
+    pub(crate) successes: SuccessTracker,
     /// Whether `replicas` exceeds the number of brokers, so that the topic cannot be created.
     pub(crate) too_few_brokers: AtomicBool,
 }
 
 /// Returns the writer id of one producer of a client.
-pub(crate) fn writer(client: u64, producer: u64) -> u64 {
+pub(crate) fn make_writer_id(client: u64, producer: u64) -> u64 {
     client | producer << PRODUCER_SHIFT
 }
 
 /// Builds a record number from the content kind, the partition, and the sequence number within that
 /// partition.
-pub(crate) fn number(kind: Content, partition: u32, sequence: u64) -> u64 {
-    (kind as u64) << KIND_SHIFT | u64::from(partition) << PARTITION_SHIFT | sequence
+pub(crate) fn make_record_number(kind: ValueContent, partition: u32, sequence: u64) -> u64 {
+    (kind as u64) << CONTENT_KIND_SHIFT | u64::from(partition) << PARTITION_SHIFT | sequence
 }
 
 /// Encodes a value's header.
-fn header(writer: u64, number: u64) -> [u8; HEADER_LEN as usize] {
-    let mut head = [0; HEADER_LEN as usize];
+fn encode_value_header(writer: u64, number: u64) -> [u8; VALUE_HEADER_LEN as usize] {
+    let mut head = [0; VALUE_HEADER_LEN as usize];
     head[..8].copy_from_slice(&writer.to_be_bytes());
     head[8..].copy_from_slice(&number.to_be_bytes());
     head
@@ -66,50 +66,52 @@ fn header(writer: u64, number: u64) -> [u8; HEADER_LEN as usize] {
 pub(crate) struct BatchRecorder {
     pub(crate) client: Client,
     /// The index of this producer within its client.
-    pub(crate) producer: u64,
+    pub(crate) producer_index: u64,
     /// The number of producers that the client has.
-    pub(crate) producers: u64,
+    pub(crate) producer_count: u64,
     /// The writes of all producers of the workload.
-    pub(crate) written: SharedTopicWrites,
-    pub(crate) kind: Content,
+    pub(crate) topic_writes: SharedTopicWrites,
+    pub(crate) content_kind: ValueContent,
     pub(crate) acks: i16,
     pub(crate) idempotent: bool,
 }
 
 impl BatchRecorder {
     /// Returns the client operation id for batch number `batch`.
-    fn op(&self, batch: u64) -> u64 {
-        batch * self.producers + self.producer
+    fn op_id(&self, batch: u64) -> u64 {
+        batch * self.producer_count + self.producer_index
     }
 
     /// Records the batch as an operation of its client.
-    fn invoke(&self, batch: &Batch<'_>) {
-        self.client.invoked(
-            self.op(batch.number),
+    fn record_invocation(&self, batch: &BatchInfo<'_>) {
+        self.client.record_invocation(
+            self.op_id(batch.number),
             "produce",
             &batch.place.to_string(),
             batch.count,
         );
     }
 
-    fn writer(&self) -> u64 {
-        writer(self.client.number, self.producer)
+    fn writer_id(&self) -> u64 {
+        make_writer_id(self.client.number, self.producer_index)
     }
 }
 
-impl Witness for BatchRecorder {
+impl BatchObserver for BatchRecorder {
     fn skips(&self, batch: u64) -> bool {
-        self.client.skips(self.op(batch))
+        self.client.skips(self.op_id(batch))
     }
 
-    fn leaves(&self, batch: &Batch<'_>) {
-        let Batch { place, count, .. } = *batch;
-        self.written.partitions.fetch_or(1 << (place.partition % 64), Ordering::Relaxed);
-        self.invoke(batch);
+    fn leaves(&self, batch: &BatchInfo<'_>) {
+        let BatchInfo { place, count, .. } = *batch;
+        self.topic_writes
+            .sent_partition_mask
+            .fetch_or(1 << (place.partition % 64), Ordering::Relaxed);
+        self.record_invocation(batch);
         self.client.host.emit(RecordEvent::Sent {
             place: place.clone(),
-            client: self.writer(),
-            first: number(self.kind, place.partition, batch.first),
+            client: self.writer_id(),
+            first: make_record_number(self.content_kind, place.partition, batch.first),
             count,
             acks: self.acks,
             idempotent: self.idempotent,
@@ -117,93 +119,106 @@ impl Witness for BatchRecorder {
         });
     }
 
-    fn ended(&self, batch: &Batch<'_>, outcome: Outcome) {
-        let Batch { place, count, attempts, .. } = *batch;
+    fn ended(&self, batch: &BatchInfo<'_>, outcome: BatchOutcome) {
+        let BatchInfo { place, count, attempts, .. } = *batch;
         // A batch that expired in the queue counts as a failed operation.
         if attempts == 0 {
             if self.skips(batch.number) {
                 return self.skipped(batch);
             }
-            self.invoke(batch);
+            self.record_invocation(batch);
         }
-        let client = self.writer();
-        let first = number(self.kind, place.partition, batch.first);
+        let client = self.writer_id();
+        let first = make_record_number(self.content_kind, place.partition, batch.first);
         let place = place.clone();
         let acks = self.acks;
         let (event, end, version) = match outcome {
-            Outcome::Acked { offset } => {
-                self.written.progress.note(true);
+            BatchOutcome::Acked { offset } => {
+                self.topic_writes.successes.record_outcome(true);
                 let acked =
                     RecordEvent::Told { place, client, first, count, offset, acks, attempts };
-                (acked, OpEnd::Ok, offset.max(0) as u64)
+                (acked, OpOutcome::Ok, offset.max(0) as u64)
             }
-            Outcome::Failed { code, unknown } => {
-                let end = if unknown { OpEnd::Unknown } else { OpEnd::Fail };
+            BatchOutcome::Failed { code, unknown } => {
+                let end = if unknown { OpOutcome::Unknown } else { OpOutcome::Fail };
                 let failed =
                     RecordEvent::Failed { place, client, first, count, unknown, code, attempts };
                 (failed, end, 0)
             }
-            Outcome::LeftOut => return,
+            BatchOutcome::LeftOut => return,
         };
         self.client.host.emit(event);
-        self.client.returned(self.op(batch.number), end, version, count);
+        self.client.record_return(self.op_id(batch.number), end, version, count);
     }
 
-    fn skipped(&self, batch: &Batch<'_>) {
-        self.client.host.emit(ProducerEvent::Omitted { count: batch.count });
+    fn skipped(&self, batch: &BatchInfo<'_>) {
+        self.client.host.emit(ProducerEvent::DroppedByShrinking { count: batch.count });
     }
 
     fn urged(&self) -> RetryOverrides {
-        let urges = self.client.urges();
+        let urges = self.client.use_retry_hints();
         RetryOverrides { hurry: urges.hurry, repeat: urges.repeat.map(|(after, _)| after) }
     }
 }
 
 /// Consecutive records of one writer at consecutive offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct RecordRun {
-    client: u64,
-    first: u64,
+struct ConsecutiveRecords {
+    writer_id: u64,
+    first_record_number: u64,
     count: u64,
-    offset: i64,
+    first_offset: i64,
 }
 
 /// Returns the writer id and record number of a value, or `None` if the value is corrupt.
-fn identify(value: &[u8]) -> Option<(u64, u64)> {
-    let (head, content) = value.split_at_checked(HEADER_LEN as usize)?;
+fn identify_record(value: &[u8]) -> Option<(u64, u64)> {
+    let (head, content) = value.split_at_checked(VALUE_HEADER_LEN as usize)?;
     let number = |at: usize| head[at..at + 8].try_into().ok().map(u64::from_be_bytes);
     let writer = number(0)?;
     let number = number(8)?;
-    let pool = pool(Content::ALL.get((number >> KIND_SHIFT) as usize).copied()?);
+    let pool =
+        content_pool(ValueContent::ALL.get((number >> CONTENT_KIND_SHIFT) as usize).copied()?);
     let start = content_offset(&pool, writer, number);
     (pool.get(start..start + content.len())? == content).then_some((writer, number))
 }
 
-fn runs(records: &[(i64, Bytes)]) -> Vec<RecordRun> {
-    let mut runs: Vec<RecordRun> = Vec::new();
+fn group_consecutive_records(records: &[(i64, Bytes)]) -> Vec<ConsecutiveRecords> {
+    let mut runs: Vec<ConsecutiveRecords> = Vec::new();
     for (offset, value) in records {
-        let (client, first) = identify(value).unwrap_or((CORRUPT, *offset as u64));
-        let continues = |run: &&mut RecordRun| {
-            let next = (run.first + run.count, run.offset + run.count as i64);
-            run.client == client && next == (first, *offset)
+        let (writer_id, first_record_number) =
+            identify_record(value).unwrap_or((CORRUPT_WRITER_ID, *offset as u64));
+        let continues = |run: &&mut ConsecutiveRecords| {
+            let next = (run.first_record_number + run.count, run.first_offset + run.count as i64);
+            run.writer_id == writer_id && next == (first_record_number, *offset)
         };
         match runs.last_mut().filter(continues) {
             Some(run) => run.count += 1,
-            None => runs.push(RecordRun { client, first, count: 1, offset: *offset }),
+            None => runs.push(ConsecutiveRecords {
+                writer_id,
+                first_record_number,
+                count: 1,
+                first_offset: *offset,
+            }),
         }
     }
     runs
 }
 
 /// Emits an event that the application is about to submit `count` records to its producer.
-pub(crate) fn submit(client: &Client, count: u64) {
+pub(crate) fn emit_submitted(client: &Client, count: u64) {
     client.host.emit(ProducerEvent::Submitted { count });
 }
 
 /// Emits an event for each run of fetched records. `is_read_back` is true after the final power
 /// loss.
 pub(crate) fn emit_reads(client: &Client, fetched: &Fetched<'_>, is_read_back: bool) {
-    for RecordRun { client: writer, first, count, offset } in runs(&fetched.records) {
+    for ConsecutiveRecords {
+        writer_id: writer,
+        first_record_number: first,
+        count,
+        first_offset: offset,
+    } in group_consecutive_records(&fetched.records)
+    {
         client.host.emit(RecordEvent::Read {
             place: fetched.place.clone(),
             client: writer,
@@ -217,54 +232,65 @@ pub(crate) fn emit_reads(client: &Client, fetched: &Fetched<'_>, is_read_back: b
 }
 
 /// Returns a record's value as its header and `content` bytes from `pool`.
-pub(crate) fn value(
+pub(crate) fn record_value_parts(
     pool: &[u8],
     writer: u64,
     number: u64,
     content: u64,
-) -> ([u8; HEADER_LEN as usize], &[u8]) {
+) -> ([u8; VALUE_HEADER_LEN as usize], &[u8]) {
     let start = content_offset(pool, writer, number);
-    (header(writer, number), &pool[start..start + content as usize])
+    (encode_value_header(writer, number), &pool[start..start + content as usize])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn bytes(kind: Content, writer: u64, number: u64, content: u64) -> Bytes {
-        let pool = pool(kind);
-        let (head, content) = value(&pool, writer, number, content);
+    fn record_value_bytes(kind: ValueContent, writer: u64, number: u64, content: u64) -> Bytes {
+        let pool = content_pool(kind);
+        let (head, content) = record_value_parts(&pool, writer, number, content);
         [&head[..], content].concat().into()
     }
 
     #[test]
     fn record_is_identified_unless_corrupt() {
-        for kind in Content::ALL.iter().copied() {
-            let number = number(kind, 63, 1 << 39);
-            let writer = writer(7, 127);
-            let good = bytes(kind, writer, number, 100);
-            assert_eq!(identify(&good), Some((writer, number)));
-            assert_eq!(identify(&good[..HEADER_LEN as usize]), Some((writer, number)));
+        for kind in ValueContent::ALL.iter().copied() {
+            let number = make_record_number(kind, 63, 1 << 39);
+            let writer = make_writer_id(7, 127);
+            let good = record_value_bytes(kind, writer, number, 100);
+            assert_eq!(identify_record(&good), Some((writer, number)));
+            assert_eq!(identify_record(&good[..VALUE_HEADER_LEN as usize]), Some((writer, number)));
             let mut bad = good.to_vec();
             bad[60] ^= 1;
-            assert_eq!(identify(&bad), None);
-            assert_eq!(identify(&good[..15]), None);
+            assert_eq!(identify_record(&bad), None);
+            assert_eq!(identify_record(&good[..15]), None);
         }
-        assert_eq!(identify(&[0xff; 40]), None);
+        assert_eq!(identify_record(&[0xff; 40]), None);
     }
 
     #[test]
     fn record_numbers_are_consecutive_and_unique_per_partition() {
-        let last = number(Content::Random, 1, (1 << PARTITION_SHIFT) - 1);
-        assert_eq!(last + 1, number(Content::Random, 2, 0));
-        assert_eq!(number(Content::Json, 0, 5) + 1, number(Content::Json, 0, 6));
-        assert_ne!(writer(1, 2), writer(2, 1));
+        let last = make_record_number(ValueContent::Random, 1, (1 << PARTITION_SHIFT) - 1);
+        assert_eq!(last + 1, make_record_number(ValueContent::Random, 2, 0));
+        assert_eq!(
+            make_record_number(ValueContent::Json, 0, 5) + 1,
+            make_record_number(ValueContent::Json, 0, 6)
+        );
+        assert_ne!(make_writer_id(1, 2), make_writer_id(2, 1));
     }
 
     #[test]
     fn consecutive_records_form_one_run() {
         let record = |writer, sequence, offset| {
-            (offset, bytes(Content::Random, writer, number(Content::Random, 0, sequence), 4))
+            (
+                offset,
+                record_value_bytes(
+                    ValueContent::Random,
+                    writer,
+                    make_record_number(ValueContent::Random, 0, sequence),
+                    4,
+                ),
+            )
         };
         let read = [
             record(1, 5, 10),
@@ -274,10 +300,17 @@ mod tests {
             record(2, 8, 15),
             (16, Bytes::from_static(b"somebody else's")),
         ];
-        let runs: Vec<(u64, u64, u64, i64)> =
-            runs(&read).iter().map(|r| (r.client, r.first, r.count, r.offset)).collect();
-        let want =
-            [(1, 5, 2, 10), (1, 7, 1, 13), (2, 8, 1, 14), (2, 8, 1, 15), (CORRUPT, 16, 1, 16)];
+        let runs: Vec<(u64, u64, u64, i64)> = group_consecutive_records(&read)
+            .iter()
+            .map(|r| (r.writer_id, r.first_record_number, r.count, r.first_offset))
+            .collect();
+        let want = [
+            (1, 5, 2, 10),
+            (1, 7, 1, 13),
+            (2, 8, 1, 14),
+            (2, 8, 1, 15),
+            (CORRUPT_WRITER_ID, 16, 1, 16),
+        ];
         assert_eq!(runs, want);
     }
 }

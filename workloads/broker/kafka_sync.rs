@@ -15,13 +15,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::client::{Outcome, Producer};
-use host::unit::Span;
+use broker::client::{BatchOutcome, Producer};
+use host::unit::DurationRange;
 use host::{Rng, Thread, Work};
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-use crate::broker::kafka::{self, Partitioner, ProducerLoad, WithCommon};
-use crate::broker::kafka_records::{self, HEADER_LEN, number, writer};
+use crate::broker::kafka::{self, Partitioner, ProducerLoad, WithCommonParams};
+use crate::broker::kafka_records::{self, VALUE_HEADER_LEN, make_record_number, make_writer_id};
 use crate::common::timing;
 
 /// How long a thread waits when the plan skips its record: about the time that sending it would
@@ -30,41 +30,41 @@ const SKIPPED_RECORD_DELAY: Duration = Duration::from_millis(1);
 
 host::settings! {
     /// Whether each thread has its own producer or shares one.
-    pub enum Producers { Own = "own", Shared = "shared" }
+    pub enum ProducerSharing { PerThread = "own", Shared = "shared" }
 
     /// The parameters of `kafka_sync`, in addition to the common ones.
-    pub struct Params {
+    pub struct KafkaSyncParams {
         /// The number of threads per client.
         threads: u64 = "128", "1..10000";
         /// Whether each thread has its own producer, or a client's threads share one.
-        producers: Producers = "own";
+        producers: ProducerSharing = "own";
         /// The total number of records across all clients. 0 means no limit until the load phase
         /// ends.
         count: u64 = "0", "0..1000000000";
         /// The pause after each record.
-        think: Span = "0ns", "0ns..1h";
+        think: DurationRange = "0ns", "0ns..1h";
     }
 }
 
 pub const ABOUT: &str = "Each thread sends one record to the brokers and waits for its acknowledgement before it \
      sends the next.";
 
-pub fn make(params: WithCommon<Params>) -> Result<impl Workload, String> {
+pub fn make_workload(params: WithCommonParams<KafkaSyncParams>) -> Result<impl Workload, String> {
     params.common.validate()?;
     Ok(kafka::producer_workload(params))
 }
 
 /// One thread of a client.
-struct Worker {
-    load: Arc<ProducerLoad<Params>>,
+struct SyncSendWorker {
+    load: Arc<ProducerLoad<KafkaSyncParams>>,
     client: Client,
     thread: Thread,
     producer: Arc<Producer>,
     /// The producer's lane index for each partition.
-    lanes: Arc<Vec<usize>>,
-    writer: u64,
+    partition_indices: Arc<Vec<usize>>,
+    writer_id: u64,
     /// The index of this thread among the threads of all clients.
-    index: u64,
+    global_thread_index: u64,
     /// The number of threads across all clients.
     total_threads: u64,
 }
@@ -76,63 +76,73 @@ struct SampledRecord {
     pause: Duration,
 }
 
-impl ProducerLoad<Params> {
-    fn sample(&self, op: u64, rng: &mut Rng) -> SampledRecord {
+impl ProducerLoad<KafkaSyncParams> {
+    fn sample_record(&self, op: u64, rng: &mut Rng) -> SampledRecord {
         let common = &self.params.common;
-        let (min, max) = common.sizes();
-        let content = rng.between(min, max) - HEADER_LEN;
+        let (min, max) = common.value_size_range();
+        let content = rng.between(min, max) - VALUE_HEADER_LEN;
         let random_partition = rng.below(common.partitions);
         let partition = match common.partitioner {
-            Partitioner::Drawn => random_partition,
+            Partitioner::Random => random_partition,
             Partitioner::RoundRobin => op % common.partitions,
         };
         SampledRecord {
             partition,
             content_len: content,
-            pause: timing::sample_span(self.params.own.think, rng),
+            pause: timing::sample_span(self.params.specific.think, rng),
         }
     }
 
     /// Returns the number of producers per client.
-    fn producers(&self) -> u64 {
-        if self.params.own.producers == Producers::Shared { 1 } else { self.params.own.threads }
+    fn producers_per_client(&self) -> u64 {
+        if self.params.specific.producers == ProducerSharing::Shared {
+            1
+        } else {
+            self.params.specific.threads
+        }
     }
 }
 
-impl Worker {
+impl SyncSendWorker {
     /// Sends the records of this thread, one after another.
-    async fn work(self) {
-        let count = self.load.params.own.count;
-        let ops = (self.index..).step_by(self.total_threads as usize);
+    async fn send_all_records(self) {
+        let count = self.load.params.specific.count;
+        let ops = (self.global_thread_index..).step_by(self.total_threads as usize);
         for op in ops.take_while(|op| count == 0 || *op < count) {
-            let record = self.load.sample(op, &mut self.client.host.rng("load", op));
-            self.send(&record).await;
+            let record = self.load.sample_record(op, &mut self.client.host.rng("load", op));
+            self.send_record(&record).await;
             if !record.pause.is_zero() {
                 self.client.host.clock().sleep(record.pause).await;
             }
         }
     }
 
-    async fn send(&self, record: &SampledRecord) {
+    async fn send_record(&self, record: &SampledRecord) {
         let clock = self.client.host.clock();
         let began = clock.now();
-        let bytes = record.content_len + HEADER_LEN;
+        let bytes = record.content_len + VALUE_HEADER_LEN;
         if self.load.params.common.has_interpreter_lock() {
             self.thread.run(Work { kind: "interpreter", bytes }, || ()).await;
         }
-        kafka_records::submit(&self.client, 1);
-        let room = self.producer.room(bytes).await;
-        let at = record.partition as usize % self.lanes.len();
+        kafka_records::emit_submitted(&self.client, 1);
+        let room = self.producer.reserve_buffer(bytes).await;
+        let at = record.partition as usize % self.partition_indices.len();
         let load = &self.load;
-        let writer = self.writer;
+        let writer = self.writer_id;
         let partition = at as u32;
         let value = |sequence| {
-            let number = number(load.kind, partition, sequence);
-            kafka_records::value(&load.pool, writer, number, record.content_len)
+            let number = make_record_number(load.content_kind, partition, sequence);
+            kafka_records::record_value_parts(
+                &load.content_pool,
+                writer,
+                number,
+                record.content_len,
+            )
         };
-        let time = kafka::time_ms(clock.now());
-        let outcome = self.producer.put_and_wait(self.lanes[at], room, time, value).await;
-        if outcome == Ok(Outcome::LeftOut) {
+        let time = kafka::record_timestamp_ms(clock.now());
+        let outcome =
+            self.producer.put_with_receiver(self.partition_indices[at], room, time, value).await;
+        if outcome == Ok(BatchOutcome::LeftOut) {
             clock.sleep(SKIPPED_RECORD_DELAY).await;
         } else if clock.now() == began {
             clock.sleep(kafka::MIN_TIME_PER_RECORD).await;
@@ -140,40 +150,40 @@ impl Worker {
     }
 }
 
-impl Load for ProducerLoad<Params> {
+impl WorkloadRun for ProducerLoad<KafkaSyncParams> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
-            common.declare(&client, &self.written);
+            common.register_producer_start(&client, &self.topic_writes);
             timing::stagger_start(&client, common.stagger).await;
-            let thread = common.thread(&client);
-            let cluster = common.connect(&client).await;
-            let threads = self.params.own.threads;
-            let shared = (self.producers() == 1)
-                .then(|| common.producer(&client, &cluster, (0, 1), &self.written));
+            let thread = common.application_thread(&client);
+            let cluster = common.connect_and_create_topic(&client).await;
+            let threads = self.params.specific.threads;
+            let shared = (self.producers_per_client() == 1)
+                .then(|| common.new_producer(&client, &cluster, (0, 1), &self.topic_writes));
             let worker = |at| {
                 let at_producer = if shared.is_some() { 0 } else { at };
                 let topic_producer = shared.clone().unwrap_or_else(|| {
-                    common.producer(&client, &cluster, (at, threads), &self.written)
+                    common.new_producer(&client, &cluster, (at, threads), &self.topic_writes)
                 });
-                let worker = Worker {
+                let worker = SyncSendWorker {
                     load: self.clone(),
                     client: client.clone(),
                     thread: thread.clone(),
                     producer: topic_producer.producer,
-                    lanes: topic_producer.lanes,
-                    writer: writer(client.number, at_producer),
-                    index: client.index * threads + at,
+                    partition_indices: topic_producer.partition_indices,
+                    writer_id: make_writer_id(client.number, at_producer),
+                    global_thread_index: client.index * threads + at,
                     total_threads: common.clients * threads,
                 };
-                worker.work()
+                worker.send_all_records()
             };
             kafka::join_on_thread(&thread, "sender", (0..threads).map(worker)).await;
         })
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.params.common.read_back(&client, &self.written).await })
+        Box::pin(async move { self.params.common.read_back(&client, &self.topic_writes).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -181,6 +191,6 @@ impl Load for ProducerLoad<Params> {
     }
 
     fn untested(&self) -> Option<String> {
-        self.params.common.untested(&self.written)
+        self.params.common.untested_reason(&self.topic_writes)
     }
 }

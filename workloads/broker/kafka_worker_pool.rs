@@ -19,41 +19,43 @@ use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use broker::client::{Options, Outcome};
+use broker::client::{BatchOutcome, ProducerOptions};
 use bytes::Bytes;
-use host::settings::{Text, Word as Choice};
+use host::settings::{Keyword as Choice, Text};
 use host::unit::{Size, nanos};
 use host::{Thread, Work};
 use seed::event::KernelEvent;
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio::sync::oneshot::Receiver;
 
-use crate::broker::kafka::{self, Acks, Common, MIN_TIME_PER_RECORD, TopicProducer};
-use crate::broker::kafka_content::pool;
-use crate::broker::kafka_records::{self, HEADER_LEN, SharedTopicWrites, number, writer};
-use crate::broker::v8::{self, Heap};
-use crate::common::per_run::PerRun;
-use crate::common::values::Content;
+use crate::broker::kafka::{self, Acks, CommonProducerParams, MIN_TIME_PER_RECORD, TopicProducer};
+use crate::broker::kafka_content::content_pool;
+use crate::broker::kafka_records::{
+    self, SharedTopicWrites, VALUE_HEADER_LEN, make_record_number, make_writer_id,
+};
+use crate::broker::v8::{self, V8Heap};
+use crate::common::per_run::PerRunWorkload;
+use crate::common::values::ValueContent;
 
-/// The maximum number of workers in a pool. They all share the V8 helper threads in `HELPERS`.
+/// The maximum number of workers in a pool. They all share the V8 helper threads in `V8_HELPER_THREADS`.
 const MAX_WORKERS: u64 = 64;
-const HELPERS: [&str; 4] = ["v8_1", "v8_2", "v8_3", "v8_4"];
+const V8_HELPER_THREADS: [&str; 4] = ["v8_1", "v8_2", "v8_3", "v8_4"];
 static WORKER_NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| (1..=MAX_WORKERS).map(|n| format!("worker{n}")).collect());
 /// The number of records per `send` whose objects fit in the CPU caches. In a larger `send`, each
 /// record costs more.
-const MAX_CACHED_RECORDS: u64 = 20_000;
+const MAX_RECORDS_IN_CPU_CACHE: u64 = 20_000;
 /// The number of records that the accumulating client submits before it yields to its event loop.
 const RECORDS_PER_YIELD: u64 = 1_000;
 
 host::settings! {
     /// Whether the producer supports the batching options.
-    pub enum Kind { Kafkajs = "kafkajs", Accumulating = "accumulating" }
+    pub enum ProducerKind { Kafkajs = "kafkajs", Accumulating = "accumulating" }
     /// When a record's value is serialised.
-    pub enum Serialised { Each = "each", Once = "once" }
+    pub enum SerialisationMode { PerSend = "each", Once = "once" }
 
     /// The parameters of `kafka_worker_pool`.
-    pub struct Params {
+    pub struct KafkaWorkerPoolParams {
         /// The number of workers. The pool is one process on its own host.
         workers: u64 = "8", "1..64";
         /// The topic to write to. It is created with the given `partitions` and `replicas`.
@@ -74,10 +76,10 @@ host::settings! {
         /// The interval between `send` calls when `under_way` is 0.
         timer: Duration = "1ms", "1ms..1h";
         /// Whether values are serialised for each `send`, or once in advance.
-        serialised: Serialised = "once";
+        serialised: SerialisationMode = "once";
         /// The client library. `kafkajs` ignores `linger`, `batch_size` and `buffer_memory`;
         /// `accumulating` honours them.
-        client: Kind = "kafkajs";
+        client: ProducerKind = "kafkajs";
         /// How long a batch waits for more records.
         linger: Duration = "0ns", "0ns..10s";
         /// The maximum size of a batch, before compression.
@@ -101,93 +103,98 @@ host::settings! {
     }
 }
 
-/// The maximum pause before a retry. `NO_TIMEOUT` is the delivery timeout, for which kafkajs has no
+/// The maximum pause before a retry. `UNLIMITED_DELIVERY_TIMEOUT` is the delivery timeout, for which kafkajs has no
 /// option.
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
-const NO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(30);
+const UNLIMITED_DELIVERY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub const ABOUT: &str =
     "Node.js workers send arrays of records with kafkajs, one array after another.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
-    let common = params.common();
+pub fn make_workload(params: KafkaWorkerPoolParams) -> Result<impl Workload, String> {
+    let common = params.to_common_params();
     common.validate()?;
-    if params.client == Kind::Accumulating && params.buffer_memory.0 < params.value.0 {
+    if params.client == ProducerKind::Accumulating && params.buffer_memory.0 < params.value.0 {
         return Err("`buffer_memory` must hold at least one value".into());
     }
-    let start = move || {
+    let new_load = move || {
         let params = params.clone();
         let common = common.clone();
-        Pool { params, common, written: SharedTopicWrites::default(), values: pool(Content::Json) }
+        WorkerPoolLoad {
+            params,
+            common,
+            topic_writes: SharedTopicWrites::default(),
+            content_pool: content_pool(ValueContent::Json),
+        }
     };
-    Ok(PerRun { clients: 1, start })
+    Ok(PerRunWorkload { client_count: 1, new_load })
 }
 
-impl Params {
+impl KafkaWorkerPoolParams {
     /// Returns the parameters shared with the other broker workloads. Values are compressible JSON
     /// lines.
-    fn common(&self) -> Common {
-        Common {
+    fn to_common_params(&self) -> CommonProducerParams {
+        CommonProducerParams {
             topic: self.topic.clone(),
             partitions: self.partitions,
             replicas: self.replicas,
             value: self.value,
-            content: Content::Json,
+            content: ValueContent::Json,
             acks: self.acks,
             compression: self.compression,
             retries: self.retries,
             retry_backoff: self.retry_backoff,
             request_timeout: self.request_timeout,
-            timeout: NO_TIMEOUT,
-            ..Common::default()
+            timeout: UNLIMITED_DELIVERY_TIMEOUT,
+            ..CommonProducerParams::default()
         }
     }
 
     /// Returns the options of a worker's producer.
-    fn options(&self, common: &Common) -> Options {
-        let honoured = self.client == Kind::Accumulating;
+    fn producer_options(&self, common: &CommonProducerParams) -> ProducerOptions {
+        let honoured = self.client == ProducerKind::Accumulating;
         let pick = |option: u64, without: u64| if honoured { option } else { without };
         let in_flight = if self.max_in_flight == 0 { u64::MAX } else { self.max_in_flight };
-        Options {
+        ProducerOptions {
             linger: if honoured { self.linger } else { Duration::ZERO },
             // A `send` makes one batch per partition, regardless of its size.
             batch_size: pick(self.batch_size.0, 1 << 40),
             buffer_memory: pick(self.buffer_memory.0, 1 << 40),
             request_max: 1 << 40,
             max_in_flight: usize::try_from(in_flight).unwrap_or(usize::MAX),
-            retry_backoff_max: BACKOFF_MAX,
-            ..common.options()
+            retry_backoff_max: RETRY_BACKOFF_MAX,
+            ..common.producer_options()
         }
     }
 }
 
 /// The per-run state of the workload.
-struct Pool {
-    params: Params,
-    common: Common,
-    written: SharedTopicWrites,
-    values: Bytes,
+struct WorkerPoolLoad {
+    params: KafkaWorkerPoolParams,
+    common: CommonProducerParams,
+    topic_writes: SharedTopicWrites,
+    content_pool: Bytes,
 }
 
 /// One Node.js worker thread, with its producer and heap.
-struct Worker {
-    load: Arc<Pool>,
+struct NodeJsWorker {
+    load: Arc<WorkerPoolLoad>,
     client: Client,
     thread: Thread,
     /// The V8 helper thread that does this worker's background work.
-    helper: Thread,
+    v8_helper_thread: Thread,
     topic_producer: TopicProducer,
-    writer: u64,
-    heap: Heap,
+    writer_id: u64,
+    heap: V8Heap,
     /// Counts submitted records, to choose partitions round-robin.
-    submitted: u64,
+    submitted_records: u64,
 }
 
 /// The pending outcomes of one `send`, one per batch.
-type PendingSend = Vec<Receiver<Outcome>>;
+type PendingSend = Vec<Receiver<BatchOutcome>>;
 
-impl Worker {
-    async fn work(mut self) {
+impl NodeJsWorker {
+    async fn run_send_loop(mut self) {
         let params = self.load.params.clone();
         let clock = self.client.host.clock();
         let mut in_flight: VecDeque<PendingSend> = VecDeque::new();
@@ -202,8 +209,8 @@ impl Worker {
             }
             let began = clock.now();
             match params.client {
-                Kind::Kafkajs => in_flight.push_back(self.send().await),
-                Kind::Accumulating => self.accumulate().await,
+                ProducerKind::Kafkajs => in_flight.push_back(self.kafkajs_send().await),
+                ProducerKind::Accumulating => self.submit_to_accumulator().await,
             }
             sent += 1;
             while params.under_way > 0 && in_flight.len() as u64 >= params.under_way {
@@ -219,14 +226,14 @@ impl Worker {
 
     /// Performs one kafkajs `send`. Nothing is sent until all records are encoded, because the
     /// producer's tasks run on this thread too.
-    async fn send(&mut self) -> PendingSend {
+    async fn kafkajs_send(&mut self) -> PendingSend {
         let records = self.load.params.records;
-        kafka_records::submit(&self.client, records);
+        kafka_records::emit_submitted(&self.client, records);
         let mut pending = Vec::new();
         for nth in 0..records {
             // Waiting for the first record of a partition waits for its whole batch.
-            let first = nth < self.topic_producer.lanes.len() as u64;
-            pending.extend(self.put(first).await);
+            let first = nth < self.topic_producer.partition_indices.len() as u64;
+            pending.extend(self.submit_record(first).await);
         }
         self.thread.run(Work { kind: "kafkajs_send", bytes: 0 }, || ()).await;
         self.encode(records).await;
@@ -235,13 +242,13 @@ impl Worker {
 
     /// Submits records to the accumulator, which sends a batch when it is full or `linger` has
     /// elapsed.
-    async fn accumulate(&mut self) {
+    async fn submit_to_accumulator(&mut self) {
         let records = self.load.params.records;
         for begin in (0..records).step_by(RECORDS_PER_YIELD as usize) {
             let chunk = RECORDS_PER_YIELD.min(records - begin);
-            kafka_records::submit(&self.client, chunk);
+            kafka_records::emit_submitted(&self.client, chunk);
             for _ in 0..chunk {
-                self.put(false).await;
+                self.submit_record(false).await;
             }
             self.encode(chunk).await;
             self.thread.yield_now().await;
@@ -251,23 +258,26 @@ impl Worker {
     /// Charges this worker the CPU time for encoding `records` records, including garbage
     /// collection.
     async fn encode(&mut self, records: u64) {
-        let each = self.load.params.serialised == Serialised::Each;
-        let encodes =
-            if records > MAX_CACHED_RECORDS { "kafkajs_record_cold" } else { "kafkajs_record" };
+        let each = self.load.params.serialised == SerialisationMode::PerSend;
+        let encodes = if records > MAX_RECORDS_IN_CPU_CACHE {
+            "kafkajs_record_cold"
+        } else {
+            "kafkajs_record"
+        };
         for kind in each.then_some("avro_record").into_iter().chain([encodes]) {
             self.thread.run(Work { kind, bytes: records }, || ()).await;
         }
-        let helper = self.helper.clone();
-        drop(self.helper.spawn("v8_helper", async move {
+        let helper = self.v8_helper_thread.clone();
+        drop(self.v8_helper_thread.spawn("v8_helper", async move {
             helper.run(Work { kind: "v8_helpers", bytes: records }, || ()).await;
         }));
         let due = self.heap.encode(records);
-        self.thread.run(Work { kind: "v8_scavenge", bytes: due.young }, || ()).await;
+        self.thread.run(Work { kind: "v8_scavenge", bytes: due.young_count }, || ()).await;
         let clock = self.client.host.clock();
-        for _ in 0..due.full {
+        for _ in 0..due.full_count {
             let began = clock.now();
-            self.thread.run(Work { kind: "v8_mark_compact", bytes: due.live }, || ()).await;
-            let live = due.live;
+            self.thread.run(Work { kind: "v8_mark_compact", bytes: due.live_bytes }, || ()).await;
+            let live = due.live_bytes;
             let ns = nanos(clock.now().since(began));
             self.client.host.emit(KernelEvent::Collected { full: true, live, garbage: 0, ns });
         }
@@ -275,23 +285,33 @@ impl Worker {
 
     /// Submits one record. If `wants_outcome` is true, returns a receiver for the outcome of its
     /// batch.
-    async fn put(&mut self, wants_outcome: bool) -> Option<Receiver<Outcome>> {
+    async fn submit_record(&mut self, wants_outcome: bool) -> Option<Receiver<BatchOutcome>> {
         let load = &self.load;
         let made = &self.topic_producer;
         let bytes = load.params.value.0;
-        let at = (self.submitted % made.lanes.len() as u64) as usize;
-        self.submitted += 1;
-        let room = made.producer.room(bytes).await;
-        let time = kafka::time_ms(self.client.host.now());
-        let writer = self.writer;
+        let at = (self.submitted_records % made.partition_indices.len() as u64) as usize;
+        self.submitted_records += 1;
+        let room = made.producer.reserve_buffer(bytes).await;
+        let time = kafka::record_timestamp_ms(self.client.host.now());
+        let writer = self.writer_id;
         let value = |sequence| {
-            let number = number(Content::Json, at as u32, sequence);
-            kafka_records::value(&load.values, writer, number, bytes - HEADER_LEN)
+            let number = make_record_number(ValueContent::Json, at as u32, sequence);
+            kafka_records::record_value_parts(
+                &load.content_pool,
+                writer,
+                number,
+                bytes - VALUE_HEADER_LEN,
+            )
         };
         if wants_outcome {
-            return Some(made.producer.put_and_wait(made.lanes[at], room, time, value));
+            return Some(made.producer.put_with_receiver(
+                made.partition_indices[at],
+                room,
+                time,
+                value,
+            ));
         }
-        made.producer.put(made.lanes[at], room, time, value);
+        made.producer.put(made.partition_indices[at], room, time, value);
         None
     }
 }
@@ -303,51 +323,59 @@ async fn wait_for_send(pending: Option<PendingSend>) {
     }
 }
 
-impl Pool {
+impl WorkerPoolLoad {
     /// Returns the process's memory use in bytes while every worker is encoding a `send`.
-    fn memory(&self) -> u64 {
+    fn peak_memory_bytes(&self) -> u64 {
         let records = match self.params.client {
-            Kind::Kafkajs => self.params.records * self.params.under_way.max(1),
-            Kind::Accumulating => self.params.buffer_memory.0 / self.params.value.0,
+            ProducerKind::Kafkajs => self.params.records * self.params.under_way.max(1),
+            ProducerKind::Accumulating => self.params.buffer_memory.0 / self.params.value.0,
         };
-        v8::PROCESS_BYTES
-            + self.params.workers * (v8::BYTES_PER_WORKER + records * v8::BYTES_PER_RECORD)
+        v8::PROCESS_BASE_BYTES
+            + self.params.workers
+                * (v8::PROCESS_BYTES_PER_WORKER + records * v8::PROCESS_BYTES_PER_RECORD)
     }
 }
 
-impl Load for Pool {
+impl WorkloadRun for WorkerPoolLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            self.common.declare(&client, &self.written);
-            let cluster = self.common.connect(&client).await;
-            let _memory = client.host.memory().claim("node", self.memory());
+            self.common.register_producer_start(&client, &self.topic_writes);
+            let cluster = self.common.connect_and_create_topic(&client).await;
+            let _memory = client.host.memory().reserve("node", self.peak_memory_bytes());
             let workers = self.params.workers;
-            let options = self.params.options(&self.common);
+            let options = self.params.producer_options(&self.common);
             let worker = |at: u64| {
                 let thread = client.host.thread(WORKER_NAMES[at as usize].as_str());
-                let helper = client.host.thread(HELPERS[at as usize % HELPERS.len()]);
+                let v8_helper_thread =
+                    client.host.thread(V8_HELPER_THREADS[at as usize % V8_HELPER_THREADS.len()]);
                 let on = (&client, thread.clone());
                 let which = (at, workers);
                 let options = options.clone();
-                let made = self.common.producer_on(on, &cluster, which, &self.written, options);
-                let worker = Worker {
+                let made = self.common.new_producer_on_thread(
+                    on,
+                    &cluster,
+                    which,
+                    &self.topic_writes,
+                    options,
+                );
+                let worker = NodeJsWorker {
                     load: self.clone(),
                     client: client.clone(),
                     thread: thread.clone(),
-                    helper,
+                    v8_helper_thread,
                     topic_producer: made,
-                    writer: writer(client.number, at),
-                    heap: Heap::default(),
-                    submitted: at,
+                    writer_id: make_writer_id(client.number, at),
+                    heap: V8Heap::default(),
+                    submitted_records: at,
                 };
-                (thread, worker.work())
+                (thread, worker.run_send_loop())
             };
             kafka::join_on_threads("worker", (0..workers).map(worker)).await;
         })
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.common.read_back(&client, &self.written).await })
+        Box::pin(async move { self.common.read_back(&client, &self.topic_writes).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -355,7 +383,7 @@ impl Load for Pool {
     }
 
     fn untested(&self) -> Option<String> {
-        self.common.untested(&self.written)
+        self.common.untested_reason(&self.topic_writes)
     }
 }
 
@@ -365,21 +393,22 @@ mod tests {
 
     use super::*;
 
-    fn options(params: &Params) -> Options {
-        params.options(&params.common())
+    fn producer_options_for(params: &KafkaWorkerPoolParams) -> ProducerOptions {
+        params.producer_options(&params.to_common_params())
     }
 
     #[test]
     fn only_the_accumulating_client_has_batching_options() {
-        let mut params = Params::default();
+        let mut params = KafkaWorkerPoolParams::default();
         for (key, value) in [("linger", "25ms"), ("batch_size", "16MiB"), ("buffer_memory", "4GiB")]
         {
             params.set(key, value).expect("the value is valid");
         }
-        let without = format!("{:?}", options(&Params::default()));
-        assert_eq!(format!("{:?}", options(&params)), without);
+        let without = format!("{:?}", producer_options_for(&KafkaWorkerPoolParams::default()));
+        assert_eq!(format!("{:?}", producer_options_for(&params)), without);
         params.set("client", "accumulating").expect("the value is valid");
-        let Options { linger, batch_size, buffer_memory, .. } = options(&params);
+        let ProducerOptions { linger, batch_size, buffer_memory, .. } =
+            producer_options_for(&params);
         assert_eq!(
             (linger, batch_size, buffer_memory),
             (Duration::from_millis(25), 16 << 20, 4 << 30)
@@ -388,11 +417,11 @@ mod tests {
 
     #[test]
     fn buffer_must_hold_one_value() {
-        let mut params = Params::default();
+        let mut params = KafkaWorkerPoolParams::default();
         params.set("value", "1MB").expect("the value is valid");
         params.set("buffer_memory", "1KiB").expect("the value is valid");
-        assert!(make(params.clone()).is_ok(), "kafkajs has no buffer");
+        assert!(make_workload(params.clone()).is_ok(), "kafkajs has no buffer");
         params.set("client", "accumulating").expect("the value is valid");
-        assert!(make(params).is_err());
+        assert!(make_workload(params).is_err());
     }
 }

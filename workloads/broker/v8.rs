@@ -13,50 +13,50 @@
 /// The bytes freed by one young-generation collection, and the garbage that kafkajs leaves per
 /// record.
 const YOUNG_GEN_BYTES: u64 = 15_000_000;
-const GARBAGE_PER_RECORD: u64 = 9_000;
+const GARBAGE_BYTES_PER_RECORD: u64 = 9_000;
 /// The off-heap growth in bytes that triggers a full collection, and the off-heap bytes per record.
-const OFF_HEAP_LIMIT: u64 = 64 << 20;
-const OFF_HEAP_PER_RECORD: u64 = 1_800;
+const FULL_GC_OFF_HEAP_BYTES: u64 = 64 << 20;
+const OFF_HEAP_BYTES_PER_RECORD: u64 = 1_800;
 /// The live heap bytes of an idle worker, and the additional live bytes per record of its `send`.
 const IDLE_LIVE_BYTES: u64 = 6_000_000;
 const LIVE_BYTES_PER_RECORD: u64 = 240;
 /// The memory use of a Node.js process: the base, the addition per worker, and the addition per
 /// record being sent.
-pub(crate) const PROCESS_BYTES: u64 = 55_000_000;
-pub(crate) const BYTES_PER_WORKER: u64 = 10_000_000;
-pub(crate) const BYTES_PER_RECORD: u64 = 1_000;
+pub(crate) const PROCESS_BASE_BYTES: u64 = 55_000_000;
+pub(crate) const PROCESS_BYTES_PER_WORKER: u64 = 10_000_000;
+pub(crate) const PROCESS_BYTES_PER_RECORD: u64 = 1_000;
 
 /// The garbage collections that are due after encoding records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DueCollections {
+pub(crate) struct DueGarbageCollections {
     /// The number of young-generation collections.
-    pub(crate) young: u64,
+    pub(crate) young_count: u64,
     /// The number of full collections.
-    pub(crate) full: u64,
+    pub(crate) full_count: u64,
     /// The bytes that survive each full collection.
-    pub(crate) live: u64,
+    pub(crate) live_bytes: u64,
 }
 
 /// A worker's heap.
 #[derive(Debug, Default)]
-pub(crate) struct Heap {
-    young: u64,
-    off_heap: u64,
+pub(crate) struct V8Heap {
+    young_gen_bytes: u64,
+    off_heap_bytes: u64,
 }
 
-impl Heap {
+impl V8Heap {
     /// Accounts for encoding the `records` records of one `send`, and returns the collections that
     /// are due.
-    pub(crate) fn encode(&mut self, records: u64) -> DueCollections {
-        self.young += records * GARBAGE_PER_RECORD;
-        self.off_heap += records * OFF_HEAP_PER_RECORD;
-        let due = DueCollections {
-            young: self.young / YOUNG_GEN_BYTES,
-            full: self.off_heap / OFF_HEAP_LIMIT,
-            live: IDLE_LIVE_BYTES + records * LIVE_BYTES_PER_RECORD,
+    pub(crate) fn encode(&mut self, records: u64) -> DueGarbageCollections {
+        self.young_gen_bytes += records * GARBAGE_BYTES_PER_RECORD;
+        self.off_heap_bytes += records * OFF_HEAP_BYTES_PER_RECORD;
+        let due = DueGarbageCollections {
+            young_count: self.young_gen_bytes / YOUNG_GEN_BYTES,
+            full_count: self.off_heap_bytes / FULL_GC_OFF_HEAP_BYTES,
+            live_bytes: IDLE_LIVE_BYTES + records * LIVE_BYTES_PER_RECORD,
         };
-        self.young %= YOUNG_GEN_BYTES;
-        self.off_heap %= OFF_HEAP_LIMIT;
+        self.young_gen_bytes %= YOUNG_GEN_BYTES;
+        self.off_heap_bytes %= FULL_GC_OFF_HEAP_BYTES;
         due
     }
 }
@@ -69,24 +69,24 @@ mod tests {
 
     #[test]
     fn larger_sends_have_more_live_bytes() {
-        let mut heap = Heap::default();
+        let mut heap = V8Heap::default();
         let few = heap.encode(10_000);
         let many = heap.encode(100_000);
-        assert_eq!((few.young, many.young), (6, 60));
-        assert!(many.live > 3 * few.live);
-        assert!(many.full > few.full);
+        assert_eq!((few.young_count, many.young_count), (6, 60));
+        assert!(many.live_bytes > 3 * few.live_bytes);
+        assert!(many.full_count > few.full_count);
     }
 
     proptest! {
         /// The way records are split into sends affects only the live size.
         #[test]
         fn collection_counts_depend_only_on_the_record_count(sends in prop::collection::vec(1u64..50_000, 1..30)) {
-            let mut heap = Heap::default();
+            let mut heap = V8Heap::default();
             let all = sends.iter().map(|n| heap.encode(*n)).fold((0, 0), |(young, full), due| {
-                (young + due.young, full + due.full)
+                (young + due.young_count, full + due.full_count)
             });
-            let whole = Heap::default().encode(sends.iter().sum());
-            prop_assert_eq!(all, (whole.young, whole.full));
+            let whole = V8Heap::default().encode(sends.iter().sum());
+            prop_assert_eq!(all, (whole.young_count, whole.full_count));
         }
     }
 }

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use seed::workload::{Load, Workload};
+use seed::workload::{Workload, WorkloadRun};
 
-/// A workload that calls `start` to make a new [`Load`] for each run.
-pub(crate) struct PerRun<F> {
-    pub(crate) clients: u64,
-    pub(crate) start: F,
+/// A workload that calls `new_load` to make a new [`WorkloadRun`] for each run.
+pub(crate) struct PerRunWorkload<F> {
+    pub(crate) client_count: u64,
+    pub(crate) new_load: F,
 }
 
-impl<L: Load + 'static, F: Fn() -> L + Send + Sync> Workload for PerRun<F> {
+impl<L: WorkloadRun + 'static, F: Fn() -> L + Send + Sync> Workload for PerRunWorkload<F> {
     fn clients(&self) -> u64 {
-        self.clients
+        self.client_count
     }
 
-    fn start(&self) -> Arc<dyn Load> {
-        Arc::new((self.start)())
+    fn start(&self) -> Arc<dyn WorkloadRun> {
+        Arc::new((self.new_load)())
     }
 }

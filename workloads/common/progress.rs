@@ -6,47 +6,47 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use seed::workload::{Client, RunProbe};
+use seed::workload::{Client, RunInspector};
 
 /// Whether any operation of a workload has succeeded. All of its clients share one instance.
 #[derive(Default)]
-pub(crate) struct Progress {
-    probe: OnceLock<RunProbe>,
-    succeeded: AtomicBool,
+pub(crate) struct SuccessTracker {
+    run_probe: OnceLock<RunInspector>,
+    any_succeeded: AtomicBool,
 }
 
-impl Progress {
+impl SuccessTracker {
     /// Records that a client has started.
-    pub(crate) fn start(&self, client: &Client) {
-        self.probe.get_or_init(|| client.probe());
+    pub(crate) fn record_client_start(&self, client: &Client) {
+        self.run_probe.get_or_init(|| client.run_inspector());
     }
 
     /// Records the outcome of an operation.
-    pub(crate) fn note(&self, succeeded: bool) {
+    pub(crate) fn record_outcome(&self, succeeded: bool) {
         if succeeded {
-            self.succeeded.store(true, Ordering::Relaxed);
+            self.any_succeeded.store(true, Ordering::Relaxed);
         }
     }
 
     /// Whether nothing succeeded although no fault had an effect.
-    pub(crate) fn is_stuck(&self) -> bool {
-        let starved = self.probe.get().is_some_and(|probe| probe.faults_had_effect());
-        !self.succeeded.load(Ordering::Relaxed) && !starved
+    pub(crate) fn is_stuck_without_faults(&self) -> bool {
+        let starved = self.run_probe.get().is_some_and(|probe| probe.faults_had_effect());
+        !self.any_succeeded.load(Ordering::Relaxed) && !starved
     }
 
     /// Returns the reason why a workload's consumers tested nothing, if they read no record. The
     /// caller prepends the subject of the sentence. A `topic` that no producer writes to is
     /// reported even if faults had an effect.
-    pub(crate) fn unread(&self, topic: &str) -> Option<String> {
-        if self.succeeded.load(Ordering::Relaxed) {
+    pub(crate) fn nothing_read_reason(&self, topic: &str) -> Option<String> {
+        if self.any_succeeded.load(Ordering::Relaxed) {
             return None;
         }
-        let written = self.probe.get().map_or(Vec::new(), |probe| probe.topics());
+        let written = self.run_probe.get().map_or(Vec::new(), |probe| probe.declared_topics());
         let why = if written.is_empty() {
             "no workload writes to it".to_string()
         } else if written.iter().all(|name| name != topic) {
             format!("no workload writes to it; producers write to `{}`", written.join("`, `"))
-        } else if self.is_stuck() {
+        } else if self.is_stuck_without_faults() {
             "check `from`, `partitions` and `stagger`, or raise `duration`".to_string()
         } else {
             return None;

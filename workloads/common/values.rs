@@ -12,54 +12,57 @@ use host::unit::{Ratio, Size};
 use crate::common::mutex::lock;
 
 /// The number of offsets in a pool at which a value may start.
-pub(crate) const START_OFFSETS: usize = 4 << 20;
+pub(crate) const POOL_START_OFFSET_COUNT: usize = 4 << 20;
 /// The maximum length of a value, in bytes.
 const MAX_VALUE_LEN: usize = 16_000_000;
 
 host::settings! {
     /// The content of values: random bytes, a short repeating pattern, or JSON lines.
-    pub enum Content { Random = "random", Pattern = "pattern", Json = "json" }
+    pub enum ValueContent { Random = "random", Pattern = "pattern", Json = "json" }
 }
 
 /// The pool of random bytes.
-pub(crate) static POOL: LazyLock<Bytes> =
-    LazyLock::new(|| noise(START_OFFSETS + MAX_VALUE_LEN).into());
+pub(crate) static RANDOM_POOL: LazyLock<Bytes> =
+    LazyLock::new(|| pseudo_random_bytes(POOL_START_OFFSET_COUNT + MAX_VALUE_LEN).into());
 
 /// The block size of a pattern pool. Each block starts with its fraction of random bytes.
-const BLOCK_LEN: usize = 4096;
-const PATTERN: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ";
+const PATTERN_BLOCK_LEN: usize = 4096;
+const FILL_PATTERN: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
 /// The pattern pools, keyed by their fraction of random bytes in parts per million.
-static PATTERNS: Mutex<BTreeMap<u32, Bytes>> = Mutex::new(BTreeMap::new());
+static PATTERN_POOLS: Mutex<BTreeMap<u32, Bytes>> = Mutex::new(BTreeMap::new());
 
 /// Returns the pool from which values are sliced.
-pub(crate) fn pool(content: Content, random_share: Ratio) -> Bytes {
+pub(crate) fn value_pool(content: ValueContent, random_share: Ratio) -> Bytes {
     match content {
-        Content::Pattern => {
-            let mut pools = lock(&PATTERNS);
-            pools.entry(random_share.0).or_insert_with(|| patterned(random_share.0).into()).clone()
+        ValueContent::Pattern => {
+            let mut pools = lock(&PATTERN_POOLS);
+            pools
+                .entry(random_share.0)
+                .or_insert_with(|| build_pattern_pool(random_share.0).into())
+                .clone()
         }
-        _ => POOL.clone(),
+        _ => RANDOM_POOL.clone(),
     }
 }
 
 /// Builds a pattern pool in which `ppm` parts per million are random bytes, placed at the start of
 /// each block.
-fn patterned(ppm: u32) -> Vec<u8> {
-    let mut out: Vec<u8> = PATTERN.iter().copied().cycle().take(POOL.len()).collect();
+fn build_pattern_pool(ppm: u32) -> Vec<u8> {
+    let mut out: Vec<u8> = FILL_PATTERN.iter().copied().cycle().take(RANDOM_POOL.len()).collect();
     // Count random bytes cumulatively, so that a fraction of less than one byte per block still
     // adds up.
     let due = |at: usize| at * ppm as usize / 1_000_000;
-    for from in (0..out.len()).step_by(BLOCK_LEN) {
-        let to = out.len().min(from + BLOCK_LEN);
+    for from in (0..out.len()).step_by(PATTERN_BLOCK_LEN) {
+        let to = out.len().min(from + PATTERN_BLOCK_LEN);
         let noisy = from..from + due(to) - due(from);
-        out[noisy.clone()].copy_from_slice(&POOL[noisy]);
+        out[noisy.clone()].copy_from_slice(&RANDOM_POOL[noisy]);
     }
     out
 }
 
 /// Returns a fixed sequence of `len` pseudo-random bytes (splitmix64).
-fn noise(len: usize) -> Vec<u8> {
+fn pseudo_random_bytes(len: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(len + 8);
     let mut state = 0_u64;
     while out.len() < len {
@@ -74,7 +77,7 @@ fn noise(len: usize) -> Vec<u8> {
 }
 
 /// Returns the minimum and maximum value size. If `value_max` is 0, both are `value`.
-pub(crate) fn sizes(value: Size, value_max: Size) -> Result<(u64, u64), String> {
+pub(crate) fn value_size_range(value: Size, value_max: Size) -> Result<(u64, u64), String> {
     match value_max.0 {
         0 => Ok((value.0, value.0)),
         max if max < value.0 => {
@@ -93,29 +96,29 @@ mod tests {
     #[test]
     fn pattern_has_the_requested_fraction_of_random_bytes() {
         for ppm in [0, 100, 7_000, 250_000, 1_000_000] {
-            let bytes = patterned(ppm);
-            let letters = PATTERN.iter().cycle();
+            let bytes = build_pattern_pool(ppm);
+            let letters = FILL_PATTERN.iter().cycle();
             let others = bytes.iter().zip(letters).filter(|(a, b)| a != b).count();
             let noise = bytes.len() * ppm as usize / 1_000_000;
             // A random byte occasionally equals the pattern's letter.
             assert!((noise * 98 / 100..=noise).contains(&others), "{others} of {noise}");
         }
-        let again = pool(Content::Pattern, Ratio(7_000));
-        assert_eq!(again.as_ptr(), pool(Content::Pattern, Ratio(7_000)).as_ptr());
-        assert_eq!(pool(Content::Random, Ratio(7_000)).as_ptr(), POOL.as_ptr());
+        let again = value_pool(ValueContent::Pattern, Ratio(7_000));
+        assert_eq!(again.as_ptr(), value_pool(ValueContent::Pattern, Ratio(7_000)).as_ptr());
+        assert_eq!(value_pool(ValueContent::Random, Ratio(7_000)).as_ptr(), RANDOM_POOL.as_ptr());
     }
 
     #[test]
     fn maximum_size_below_minimum_is_rejected() {
-        assert_eq!(sizes(Size(5), Size(0)), Ok((5, 5)));
-        assert_eq!(sizes(Size(5), Size(7)), Ok((5, 7)));
-        assert!(sizes(Size(5), Size(4)).unwrap_err().contains("value_max is smaller"));
+        assert_eq!(value_size_range(Size(5), Size(0)), Ok((5, 5)));
+        assert_eq!(value_size_range(Size(5), Size(7)), Ok((5, 7)));
+        assert!(value_size_range(Size(5), Size(4)).unwrap_err().contains("value_max is smaller"));
     }
 
     #[test]
     fn random_bytes_are_deterministic() {
-        assert_eq!(noise(4), noise(9)[..4]);
-        assert_eq!(noise(9).len(), 9);
-        assert_eq!(noise(4), [0xaf, 0xcd, 0x1d, 0x7b]);
+        assert_eq!(pseudo_random_bytes(4), pseudo_random_bytes(9)[..4]);
+        assert_eq!(pseudo_random_bytes(9).len(), 9);
+        assert_eq!(pseudo_random_bytes(4), [0xaf, 0xcd, 0x1d, 0x7b]);
     }
 }

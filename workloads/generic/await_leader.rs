@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use seed::event::OpEnd;
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::OpOutcome;
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-use crate::common::per_run::PerRun;
+use crate::common::per_run::PerRunWorkload;
 
 /// The names of the events that end a process.
 const CRASH_EVENTS: [&str; 2] = ["crashed", "power_lost"];
@@ -23,7 +23,7 @@ const ELECTION_EVENTS: [&str; 1] = ["leader_elected"];
 
 host::settings! {
     /// The parameters of `await_leader`.
-    pub struct Params {
+    pub struct AwaitLeaderParams {
         /// The number of crashes or power losses to wait for first.
         deaths: u64 = "0", "0..64";
         /// How long after an election no other may occur, for the leader to count as stable.
@@ -34,33 +34,37 @@ host::settings! {
 pub const ABOUT: &str = "Sends no requests. Ends the load phase once `deaths` processes have died and a leader \
      elected after that has remained for `lasts`.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
-    let start = move || AwaitLeader { params: params.clone(), ..AwaitLeader::default() };
-    Ok(PerRun { clients: 1, start })
+pub fn make_workload(params: AwaitLeaderParams) -> Result<impl Workload, String> {
+    let new_load = move || AwaitLeaderLoad { params: params.clone(), ..AwaitLeaderLoad::default() };
+    Ok(PerRunWorkload { client_count: 1, new_load })
 }
 
 #[derive(Default)]
-struct AwaitLeader {
-    params: Params,
+struct AwaitLeaderLoad {
+    params: AwaitLeaderParams,
     /// The number of crashes and power losses seen so far.
-    deaths: AtomicU64,
-    /// Whether a leader was elected after the required number of `deaths`.
-    elected: AtomicBool,
+    crashes_seen: AtomicU64,
+    /// Whether a leader was elected after the required number of `crashes_seen`.
+    has_elected_leader: AtomicBool,
 }
 
-impl Load for AwaitLeader {
+impl WorkloadRun for AwaitLeaderLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            client.invoked(0, "await", "leader", 0);
+            client.record_invocation(0, "await", "leader", 0);
             for _ in 0..self.params.deaths {
-                client.event(&CRASH_EVENTS).await;
-                self.deaths.fetch_add(1, Ordering::Relaxed);
+                client.wait_for_event(&CRASH_EVENTS).await;
+                self.crashes_seen.fetch_add(1, Ordering::Relaxed);
             }
-            client.event(&ELECTION_EVENTS).await;
-            self.elected.store(true, Ordering::Relaxed);
+            client.wait_for_event(&ELECTION_EVENTS).await;
+            self.has_elected_leader.store(true, Ordering::Relaxed);
             let clock = client.host.clock();
-            while clock.within(self.params.lasts, client.event(&ELECTION_EVENTS)).await.is_some() {}
-            client.returned(0, OpEnd::Ok, 0, 0);
+            while clock
+                .timeout(self.params.lasts, client.wait_for_event(&ELECTION_EVENTS))
+                .await
+                .is_some()
+            {}
+            client.record_return(0, OpOutcome::Ok, 0, 0);
         })
     }
 
@@ -69,14 +73,14 @@ impl Load for AwaitLeader {
     }
 
     fn untested(&self) -> Option<String> {
-        let seen = self.deaths.load(Ordering::Relaxed);
+        let seen = self.crashes_seen.load(Ordering::Relaxed);
         let wanted = self.params.deaths;
         if seen < wanted {
             return Some(format!(
                 "`await_leader` saw {seen} of the {wanted} crashes that `deaths` requires"
             ));
         }
-        let elected = self.elected.load(Ordering::Relaxed);
+        let elected = self.has_elected_leader.load(Ordering::Relaxed);
         (!elected).then(|| "`await_leader` saw no election during the load".to_string())
     }
 }

@@ -14,23 +14,23 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::settings::Text;
-use host::unit::Span;
+use host::unit::DurationRange;
 use programs::{OutputLine, Program, ProgramEvent, run_with_listener};
-use seed::event::OpEnd;
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use seed::event::OpOutcome;
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
-use crate::common::per_run::PerRun;
+use crate::common::per_run::PerRunWorkload;
 use crate::common::timing::sample_span;
-use crate::generic::reporter::Reporter;
-use transcript::Transcript;
+use crate::generic::reporter::HistoryRecorder;
+use transcript::ClientOutputRecorder;
 
 host::settings! {
     /// The kind of software on the cluster's hosts.
-    pub enum Cluster { Programs = "programs", Nodes = "nodes" }
+    pub enum ClusterSoftware { Programs = "programs", Nodes = "nodes" }
 
     /// The parameters of `program`.
-    pub struct Params {
+    pub struct ProgramParams {
         /// The command to run. `{hosts}` and `{hosts:PORT}` expand to the cluster's hosts.
         run: Text = "";
         /// The number of clients that run the command concurrently.
@@ -39,63 +39,64 @@ host::settings! {
         count: u64 = "10", "1..1000000";
         /// The kind of software on the cluster's hosts: `programs`, or Wavetank's built-in `nodes`,
         /// whose network layer frames each message with its length.
-        cluster: Cluster = "programs";
+        cluster: ClusterSoftware = "programs";
         /// The time from the start of the load phase to the first run. Faults are already active.
         delay: Duration = "0ns", "0ns..1h";
         /// The pause after each run.
-        think: Span = "10ms..50ms", "0ns..1h";
+        think: DurationRange = "10ms..50ms", "0ns..1h";
         /// How long the command is retried after the final fault, until it succeeds.
         within: Duration = "10s", "1ms..1h";
     }
 }
 
 /// The operation kind for one whole run of the command.
-const RUN: &str = "run";
+const COMMAND_RUN_OP_KIND: &str = "run";
 /// The pause before a failed read-back is retried.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const READ_BACK_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub const ABOUT: &str = "Clients run a command repeatedly, and again after the final fault. The operations \
                          that it prints are checked.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
+pub fn make_workload(params: ProgramParams) -> Result<impl Workload, String> {
     if !params.run.0.is_empty() {
         programs::find(&params.run.0)?;
     }
-    let clients = params.clients;
-    let start = move || Command { params: params.clone(), load_runs: Mutex::default() };
-    Ok(PerRun { clients, start })
+    let client_count = params.clients;
+    let new_load =
+        move || ProgramLoad { params: params.clone(), load_runs_by_client: Mutex::default() };
+    Ok(PerRunWorkload { client_count, new_load })
 }
 
-struct Command {
-    params: Params,
+struct ProgramLoad {
+    params: ProgramParams,
     /// The number of times that each client has started its command during the load phase.
-    load_runs: Mutex<BTreeMap<u64, u64>>,
+    load_runs_by_client: Mutex<BTreeMap<u64, u64>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum WorkloadPhase {
     Load,
-    After,
+    ReadBack,
 }
 
-impl Command {
+impl ProgramLoad {
     /// Runs the command once and returns its exit code, or `None` if the simulator cannot run it to
     /// completion.
-    async fn run(&self, client: &Client, phase: Phase, op: u64) -> Option<i32> {
-        let reporter = Reporter::start(client, phase == Phase::After);
-        if phase == Phase::Load {
-            client.invoked(op, RUN, &self.params.run.0, 0);
+    async fn run_command(&self, client: &Client, phase: WorkloadPhase, op: u64) -> Option<i32> {
+        let reporter = HistoryRecorder::start_run(client, phase == WorkloadPhase::ReadBack);
+        if phase == WorkloadPhase::Load {
+            client.record_invocation(op, COMMAND_RUN_OP_KIND, &self.params.run.0, 0);
         }
-        let transcript = Arc::new(Mutex::new(Transcript::new(reporter, op)));
+        let transcript = Arc::new(Mutex::new(ClientOutputRecorder::new(reporter, op)));
         let listening = transcript.clone();
-        let listener = Arc::new(move |line: OutputLine<'_>| lock(&listening).line(line));
-        let exit = match self.program(client, phase, op) {
+        let listener = Arc::new(move |line: OutputLine<'_>| lock(&listening).process_line(line));
+        let exit = match self.build_program(client, phase, op) {
             Ok(program) => run_with_listener(client.host.clone(), program, listener).await,
             Err(why) => Err(std::io::Error::other(why)),
         };
         match exit {
             Ok(code) => {
-                lock(&transcript).exit(code);
+                lock(&transcript).record_exit(code);
                 if code != 0 {
                     client.host.emit(ProgramEvent::Ended { code });
                 }
@@ -108,43 +109,48 @@ impl Command {
         }
     }
 
-    fn program(&self, client: &Client, phase: Phase, op: u64) -> Result<Program, String> {
-        let mut load_runs = lock(&self.load_runs);
+    fn build_program(
+        &self,
+        client: &Client,
+        phase: WorkloadPhase,
+        op: u64,
+    ) -> Result<Program, String> {
+        let mut load_runs = lock(&self.load_runs_by_client);
         let runs = load_runs.entry(client.number).or_default();
         let mut program = Program::new(&self.params.run.0, client.host.name(), &client.members)?;
         program.ends_with_first = true;
-        program.run = op + u64::from(phase == Phase::After);
-        let phase_name = if phase == Phase::Load { "load" } else { "after" };
+        program.run = op + u64::from(phase == WorkloadPhase::ReadBack);
+        let phase_name = if phase == WorkloadPhase::Load { "load" } else { "after" };
         program.env.push(format!("WAVETANK_PHASE={phase_name}"));
         program.env.push(format!("WAVETANK_CLIENT={}", client.index));
         program.env.push(format!("WAVETANK_RUN={runs}"));
-        program.framed = self.params.cluster == Cluster::Nodes;
-        *runs += u64::from(phase == Phase::Load);
+        program.framed = self.params.cluster == ClusterSoftware::Nodes;
+        *runs += u64::from(phase == WorkloadPhase::Load);
         Ok(program)
     }
 }
 
 /// Returns the operation id of a run of the command. The operations it prints get the following
 /// ids, with a million reserved per run.
-fn first_op(client: &Client, run: u64) -> u64 {
+fn first_op_id_of_run(client: &Client, run: u64) -> u64 {
     (client.number << 32) | (run * 1_000_000)
 }
 
-fn outcome(exit: Option<i32>) -> OpEnd {
-    if exit == Some(0) { OpEnd::Ok } else { OpEnd::Fail }
+fn exit_code_to_op_end(exit: Option<i32>) -> OpOutcome {
+    if exit == Some(0) { OpOutcome::Ok } else { OpOutcome::Fail }
 }
 
-impl Load for Command {
+impl WorkloadRun for ProgramLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             if !self.params.delay.is_zero() {
                 client.host.clock().sleep(self.params.delay).await;
             }
             for run in 0..self.params.count {
-                let op = first_op(&client, run);
+                let op = first_op_id_of_run(&client, run);
                 if !client.skips(op) {
-                    let exit = self.run(&client, Phase::Load, op).await;
-                    client.returned(op, outcome(exit), 0, 0);
+                    let exit = self.run_command(&client, WorkloadPhase::Load, op).await;
+                    client.record_return(op, exit_code_to_op_end(exit), 0, 0);
                 }
                 let pause = sample_span(self.params.think, &mut client.host.rng("load", run));
                 client.host.clock().sleep(pause).await;
@@ -155,14 +161,14 @@ impl Load for Command {
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let deadline = client.host.now() + self.params.within;
-            let op = first_op(&client, self.params.count);
-            client.invoked(op, RUN, &self.params.run.0, 0);
+            let op = first_op_id_of_run(&client, self.params.count);
+            client.record_invocation(op, COMMAND_RUN_OP_KIND, &self.params.run.0, 0);
             loop {
-                let exit = self.run(&client, Phase::After, op).await;
+                let exit = self.run_command(&client, WorkloadPhase::ReadBack, op).await;
                 if matches!(exit, None | Some(0)) || client.host.now() >= deadline {
-                    return client.returned(op, outcome(exit), 0, 0);
+                    return client.record_return(op, exit_code_to_op_end(exit), 0, 0);
                 }
-                client.host.clock().sleep(RETRY_PAUSE).await;
+                client.host.clock().sleep(READ_BACK_RETRY_PAUSE).await;
             }
         })
     }

@@ -7,62 +7,73 @@
 use std::sync::Arc;
 
 use judge::Datum;
-use judge::recorded::Kind;
+use judge::recorded::JepsenEventType;
 use programs::{HistoryEvent, ProgramEvent, Request};
-use seed::event::OpEnd;
+use seed::event::OpOutcome;
 use seed::workload::Client;
 
 /// Records one run of a client.
 #[derive(Clone)]
-pub(crate) struct Reporter {
+pub(crate) struct HistoryRecorder {
     client: Client,
-    is_final: bool,
+    is_read_back: bool,
 }
 
 /// An operation that was invoked and has not completed.
-pub(crate) struct Pending {
+pub(crate) struct PendingOperation {
     id: u64,
     pub(crate) request: Arc<Request>,
 }
 
-impl Reporter {
+impl HistoryRecorder {
     /// Records that a run starts. `is_final` is true for reading back after the final fault.
-    pub(crate) fn start(client: &Client, is_final: bool) -> Reporter {
+    pub(crate) fn start_run(client: &Client, is_final: bool) -> HistoryRecorder {
         client.host.emit(HistoryEvent::RunStarted { is_final });
-        Reporter { client: client.clone(), is_final }
+        HistoryRecorder { client: client.clone(), is_read_back: is_final }
     }
 
-    pub(crate) fn exit(&self, code: i32) {
+    pub(crate) fn record_exit(&self, code: i32) {
         self.client.host.emit(HistoryEvent::RunExited { code });
     }
 
-    pub(crate) fn invoke(&self, id: u64, request: Request) -> Pending {
+    pub(crate) fn record_invocation(&self, id: u64, request: Request) -> PendingOperation {
         let request = Arc::new(request);
         self.client.host.emit(HistoryEvent::Invoked { id, request: request.clone() });
         self.count_invocation(id, &request);
-        Pending { id, request }
+        PendingOperation { id, request }
     }
 
-    pub(crate) fn complete(&self, Pending { id, request }: Pending, kind: Kind, output: Datum) {
+    pub(crate) fn record_completion(
+        &self,
+        PendingOperation { id, request }: PendingOperation,
+        kind: JepsenEventType,
+        output: Datum,
+    ) {
         self.client.host.emit(HistoryEvent::Completed { id, request, kind, output });
         self.count_completion(id, kind);
     }
 
     /// Records an operation whose invocation time is unknown.
-    pub(crate) fn report(&self, id: u64, request: Request, kind: Kind, output: Datum) {
+    pub(crate) fn record_whole_operation(
+        &self,
+        id: u64,
+        request: Request,
+        kind: JepsenEventType,
+        output: Datum,
+    ) {
         self.count_invocation(id, &request);
         self.client.host.emit(HistoryEvent::Reported { request: Arc::new(request), kind, output });
         self.count_completion(id, kind);
     }
 
     /// Records a line that looks like an operation but is invalid.
-    pub(crate) fn reject(&self, line: String, why: String) {
+    pub(crate) fn record_invalid_line(&self, line: String, why: String) {
         self.client.host.emit(ProgramEvent::Untold { why: why.clone() });
         self.client.host.emit(HistoryEvent::Rejected { line, why });
     }
 
     fn count_invocation(&self, id: u64, request: &Request) {
-        if self.is_final {
+        if self.is_read_back {
             return;
         }
         let key = match &request.key {
@@ -70,18 +81,18 @@ impl Reporter {
             Some(other) => other.to_string(),
             None => String::new(),
         };
-        self.client.invoked(id, if request.is_read() { "get" } else { "put" }, &key, id);
+        self.client.record_invocation(id, if request.is_read() { "get" } else { "put" }, &key, id);
     }
 
-    fn count_completion(&self, id: u64, kind: Kind) {
-        if self.is_final {
+    fn count_completion(&self, id: u64, kind: JepsenEventType) {
+        if self.is_read_back {
             return;
         }
         let end = match kind {
-            Kind::Ok => OpEnd::Ok,
-            Kind::Fail => OpEnd::Fail,
-            Kind::Invoke | Kind::Info => OpEnd::Unknown,
+            JepsenEventType::Ok => OpOutcome::Ok,
+            JepsenEventType::Fail => OpOutcome::Fail,
+            JepsenEventType::Invoke | JepsenEventType::Info => OpOutcome::Unknown,
         };
-        self.client.returned(id, end, 0, id);
+        self.client.record_return(id, end, 0, id);
     }
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use host::{Addr, Class, Host, Receiver, Sender, Style};
+use host::{Addr, DeliveryMode, Host, IoClass, Receiver, Sender};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
@@ -29,38 +29,38 @@ pub(crate) enum ServiceResponse {
 
 /// A request to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Request<'a> {
+pub(crate) enum ServiceRequest<'a> {
     Put { key: &'a str, value: &'a str },
     Get { key: &'a str },
 }
 
 host::settings! {
     /// The wire protocol of a service.
-    pub enum Protocol { Redis = "redis", Memcached = "memcached", Http = "http" }
+    pub enum WireProtocol { Redis = "redis", Memcached = "memcached", Http = "http" }
 }
 
 /// The result of decoding: a response and its length in bytes, or `None` if more bytes are needed.
 type DecodeResult = Result<Option<(ServiceResponse, usize)>, String>;
 
-impl Protocol {
+impl WireProtocol {
     /// Encodes a request.
-    pub(crate) fn encode(self, request: Request<'_>) -> Vec<u8> {
+    pub(crate) fn encode(self, request: ServiceRequest<'_>) -> Vec<u8> {
         match self {
-            Protocol::Redis => encode_redis(request),
-            Protocol::Memcached => match request {
-                Request::Put { key, value } => {
+            WireProtocol::Redis => encode_redis(request),
+            WireProtocol::Memcached => match request {
+                ServiceRequest::Put { key, value } => {
                     format!("set {key} 0 0 {}\r\n{value}\r\n", value.len()).into()
                 }
-                Request::Get { key } => format!("get {key}\r\n").into(),
+                ServiceRequest::Get { key } => format!("get {key}\r\n").into(),
             },
-            Protocol::Http => match request {
-                Request::Put { key, value } => {
+            WireProtocol::Http => match request {
+                ServiceRequest::Put { key, value } => {
                     let len = value.len();
                     let head =
                         format!("PUT /{key} HTTP/1.1\r\nHost: service\r\nContent-Length: {len}");
                     format!("{head}\r\n\r\n{value}").into()
                 }
-                Request::Get { key } => {
+                ServiceRequest::Get { key } => {
                     format!("GET /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
                 }
             },
@@ -71,7 +71,7 @@ impl Protocol {
     fn closes_connection(self, bytes: &[u8]) -> bool {
         let mut headers = [httparse::EMPTY_HEADER; 64];
         let mut response = httparse::Response::new(&mut headers);
-        if self != Protocol::Http || response.parse(bytes).is_err() {
+        if self != WireProtocol::Http || response.parse(bytes).is_err() {
             return false;
         }
         let connection =
@@ -85,17 +85,17 @@ impl Protocol {
     /// `closed` if the peer has closed the connection.
     pub(crate) fn decode(self, bytes: &[u8], is_get: bool, closed: bool) -> DecodeResult {
         match self {
-            Protocol::Redis => decode_redis(bytes, is_get),
-            Protocol::Memcached => decode_memcached(bytes),
-            Protocol::Http => decode_http(bytes, is_get, closed),
+            WireProtocol::Redis => decode_redis(bytes, is_get),
+            WireProtocol::Memcached => decode_memcached(bytes),
+            WireProtocol::Http => decode_http(bytes, is_get, closed),
         }
     }
 }
 
-fn encode_redis(request: Request<'_>) -> Vec<u8> {
+fn encode_redis(request: ServiceRequest<'_>) -> Vec<u8> {
     let words = match request {
-        Request::Put { key, value } => vec!["SET", key, value],
-        Request::Get { key } => vec!["GET", key],
+        ServiceRequest::Put { key, value } => vec!["SET", key, value],
+        ServiceRequest::Get { key } => vec!["GET", key],
     };
     let frame =
         OwnedFrame::Array(words.into_iter().map(|w| OwnedFrame::BulkString(w.into())).collect());
@@ -105,7 +105,7 @@ fn encode_redis(request: Request<'_>) -> Vec<u8> {
     out
 }
 
-fn text(bytes: Vec<u8>) -> String {
+fn utf8_lossy(bytes: Vec<u8>) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
@@ -114,7 +114,7 @@ fn decode_redis(bytes: &[u8], is_get: bool) -> DecodeResult {
         .map_err(|error| format!("the reply is not in the redis protocol: {error}"))?;
     Ok(decoded.map(|(frame, len)| {
         let response = match frame {
-            OwnedFrame::BulkString(value) => ServiceResponse::Value(Some(text(value))),
+            OwnedFrame::BulkString(value) => ServiceResponse::Value(Some(utf8_lossy(value))),
             OwnedFrame::Null if is_get => ServiceResponse::Value(None),
             OwnedFrame::Error(why) => ServiceResponse::Rejected(why),
             _ => ServiceResponse::Done,
@@ -126,7 +126,7 @@ fn decode_redis(bytes: &[u8], is_get: bool) -> DecodeResult {
 fn decode_memcached(bytes: &[u8]) -> DecodeResult {
     let line = |from: usize| {
         let end = bytes[from..].windows(2).position(|two| two == b"\r\n")?;
-        Some((text(bytes[from..from + end].to_vec()), from + end + 2))
+        Some((utf8_lossy(bytes[from..from + end].to_vec()), from + end + 2))
     };
     let Some((first, next)) = line(0) else { return Ok(None) };
     let words: Vec<&str> = first.split(' ').collect();
@@ -137,7 +137,7 @@ fn decode_memcached(bytes: &[u8]) -> DecodeResult {
             let len: usize = len.parse().map_err(|_| format!("no length: `{first}`"))?;
             let whole = next + len + "\r\nEND\r\n".len();
             let value = bytes.get(next..next + len).filter(|_| bytes.len() >= whole);
-            Ok(value.map(|value| (ServiceResponse::Value(Some(text(value.to_vec()))), whole)))
+            Ok(value.map(|value| (ServiceResponse::Value(Some(utf8_lossy(value.to_vec()))), whole)))
         }
         _ => Ok(Some((ServiceResponse::Rejected(first), next))),
     }
@@ -158,7 +158,7 @@ fn decode_http(bytes: &[u8], is_get: bool, closed: bool) -> DecodeResult {
             None => return Ok(None),
         },
         Some(len) => {
-            let len = text(len.value.to_vec()).trim().parse::<usize>();
+            let len = utf8_lossy(len.value.to_vec()).trim().parse::<usize>();
             let len = len.map_err(|_| "`content-length` is no number".to_string())?;
             let end = head.checked_add(len).ok_or("`content-length` is too large")?;
             match bytes.get(head..end) {
@@ -171,11 +171,11 @@ fn decode_http(bytes: &[u8], is_get: bool, closed: bool) -> DecodeResult {
         None => return Ok(None),
     };
     let decoded = match response.code.unwrap_or_default() {
-        200..=299 if is_get => ServiceResponse::Value(Some(text(body))),
+        200..=299 if is_get => ServiceResponse::Value(Some(utf8_lossy(body))),
         200..=299 => ServiceResponse::Done,
         404 if is_get => ServiceResponse::Value(None),
         500.. => ServiceResponse::Indeterminate,
-        code => ServiceResponse::Rejected(format!("{code} {}", text(body))),
+        code => ServiceResponse::Rejected(format!("{code} {}", utf8_lossy(body))),
     };
     Ok(Some((decoded, end)))
 }
@@ -209,7 +209,7 @@ fn decode_chunked(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
 pub(crate) struct ServiceConnection {
     sender: Sender,
     receiver: Receiver,
-    protocol: Protocol,
+    protocol: WireProtocol,
     read_buffer: BytesMut,
     /// Whether the service accepts no more requests on this connection.
     pub(crate) is_closed: bool,
@@ -219,9 +219,9 @@ impl ServiceConnection {
     pub(crate) async fn connect(
         host: &Host,
         to: &Addr,
-        protocol: Protocol,
+        protocol: WireProtocol,
     ) -> Option<ServiceConnection> {
-        let conn = host.net().dial(to, CONNECT_TIMEOUT, Style::Stream).await.ok()?;
+        let conn = host.net().dial(to, CONNECT_TIMEOUT, DeliveryMode::Stream).await.ok()?;
         let (sender, receiver) = conn.split();
         Some(ServiceConnection {
             sender,
@@ -234,11 +234,14 @@ impl ServiceConnection {
 
     /// Sends a request and waits for its response. After an error the connection is unusable. The
     /// error text is empty if the connection merely broke.
-    pub(crate) async fn call(&mut self, request: Request<'_>) -> Result<ServiceResponse, String> {
+    pub(crate) async fn call(
+        &mut self,
+        request: ServiceRequest<'_>,
+    ) -> Result<ServiceResponse, String> {
         let disconnected = |_| String::new();
         let bytes = self.protocol.encode(request);
-        self.sender.send(Class("client"), bytes.into()).await.map_err(disconnected)?;
-        let is_get = matches!(request, Request::Get { .. });
+        self.sender.send(IoClass("client"), bytes.into()).await.map_err(disconnected)?;
+        let is_get = matches!(request, ServiceRequest::Get { .. });
         let mut closed = false;
         loop {
             if let Some((response, len)) =
@@ -267,12 +270,14 @@ mod tests {
     use proptest::prelude::*;
 
     /// Returns the bytes of a response to a `get` that finds `value`.
-    fn get_response(protocol: Protocol, value: &str) -> Vec<u8> {
+    fn encode_get_response(protocol: WireProtocol, value: &str) -> Vec<u8> {
         let len = value.len();
         let text = match protocol {
-            Protocol::Redis => format!("${len}\r\n{value}\r\n"),
-            Protocol::Memcached => format!("VALUE k 0 {len}\r\n{value}\r\nEND\r\n"),
-            Protocol::Http => format!("HTTP/1.1 200 OK\r\nContent-Length: {len}\r\n\r\n{value}"),
+            WireProtocol::Redis => format!("${len}\r\n{value}\r\n"),
+            WireProtocol::Memcached => format!("VALUE k 0 {len}\r\n{value}\r\nEND\r\n"),
+            WireProtocol::Http => {
+                format!("HTTP/1.1 200 OK\r\nContent-Length: {len}\r\n\r\n{value}")
+            }
         };
         text.into()
     }
@@ -280,8 +285,8 @@ mod tests {
     proptest! {
         #[test]
         fn response_is_decoded_only_when_complete(value in "[ -~]{0,40}", cut in 0usize..200) {
-            for protocol in Protocol::ALL.iter().copied() {
-                let bytes = get_response(protocol, &value);
+            for protocol in WireProtocol::ALL.iter().copied() {
+                let bytes = encode_get_response(protocol, &value);
                 let whole = (ServiceResponse::Value(Some(value.clone())), bytes.len());
                 prop_assert_eq!(protocol.decode(&bytes, true, false), Ok(Some(whole.clone())));
                 prop_assert_eq!(protocol.decode(&bytes[..cut % bytes.len()], true, false), Ok(None));
@@ -292,7 +297,7 @@ mod tests {
 
         #[test]
         fn arbitrary_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            for protocol in Protocol::ALL.iter().copied() {
+            for protocol in WireProtocol::ALL.iter().copied() {
                 if let Ok(Some((_, len))) = protocol.decode(&bytes, true, false) {
                     prop_assert!(len <= bytes.len());
                 }
@@ -302,7 +307,7 @@ mod tests {
 
     #[test]
     fn http_headers_determine_the_end_of_the_body() {
-        let read = |text: &str, closed| Protocol::Http.decode(text.as_bytes(), true, closed);
+        let read = |text: &str, closed| WireProtocol::Http.decode(text.as_bytes(), true, closed);
         let found = |text: &str, len| Ok(Some((ServiceResponse::Value(Some(text.into())), len)));
         let chunked =
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n1\r\nd\r\n0\r\n\r\n";
@@ -310,7 +315,7 @@ mod tests {
         assert_eq!(read(&chunked[..chunked.len() - 3], false), Ok(None));
         let open = "HTTP/1.0 200 OK\r\n\r\nabc";
         assert_eq!((read(open, false), read(open, true)), (Ok(None), found("abc", open.len())));
-        let ends = |text: &str| Protocol::Http.closes_connection(text.as_bytes());
+        let ends = |text: &str| WireProtocol::Http.closes_connection(text.as_bytes());
         assert!(ends(open) && ends("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"));
         assert!(!ends(chunked) && !ends("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\n\r\n"));
         let failed = "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n";
@@ -320,12 +325,13 @@ mod tests {
     #[test]
     fn missing_key_differs_from_rejection() {
         let none = Ok(Some((ServiceResponse::Value(None), 5)));
-        assert_eq!(Protocol::Redis.decode(b"$-1\r\n", true, false), none);
-        assert_eq!(Protocol::Memcached.decode(b"END\r\n", true, false), none);
-        let refused = Protocol::Redis.decode(b"-READONLY no\r\n", false, false).unwrap().unwrap().0;
+        assert_eq!(WireProtocol::Redis.decode(b"$-1\r\n", true, false), none);
+        assert_eq!(WireProtocol::Memcached.decode(b"END\r\n", true, false), none);
+        let refused =
+            WireProtocol::Redis.decode(b"-READONLY no\r\n", false, false).unwrap().unwrap().0;
         assert_eq!(refused, ServiceResponse::Rejected("READONLY no".into()));
         assert_eq!(
-            Protocol::Memcached.decode(b"STORED\r\n", false, false),
+            WireProtocol::Memcached.decode(b"STORED\r\n", false, false),
             Ok(Some((ServiceResponse::Done, 8)))
         );
     }

@@ -24,35 +24,35 @@ use std::time::Duration;
 
 use grid::client::{Client as Grid, ClientOptions, Refusal};
 use grid::rows::{self, BODY_MAX, ROW_BYTES, ROWS_MAX, Rows, RowsBuilder};
-use grid::stream::StreamEvent;
+use grid::stream::LoadClientEvent;
 use host::unit::{Size, show_size};
-use host::{CancelOnDrop, Mono, Plant, Task, Thread, Work};
-use seed::event::OpEnd;
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use host::{CancelOnDrop, InjectedBug, Mono, Task, Thread, Work};
+use seed::event::OpOutcome;
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio::sync::Notify;
 
 use crate::common::mutex::lock;
-use crate::common::per_run::PerRun;
+use crate::common::per_run::PerRunWorkload;
 
 /// The number of rows produced at a time, which is also the buffer size of the blocking publisher.
-const CHUNK_ROWS: u64 = 256;
+const ROWS_PER_CHUNK: u64 = 256;
 
 host::settings! {
     /// Whether the batches of a partition are sent sequentially or concurrently.
-    pub enum Order { Chained = "chained", Parallel = "parallel" }
+    pub enum BatchOrder { Chained = "chained", Parallel = "parallel" }
     /// How rows are produced.
-    pub enum Publisher { Demand = "demand", Blocking = "blocking" }
+    pub enum RowPublisher { OnDemand = "demand", Blocking = "blocking" }
     /// Which nodes the client connects to.
-    pub enum Connections { All = "all", One = "one" }
+    pub enum ConnectionMode { AllNodes = "all", OneNode = "one" }
     /// When the table gets its second index.
-    pub enum Index { Before = "before", After = "after", Never = "never" }
+    pub enum IndexBuildTime { BeforeLoad = "before", AfterLoad = "after", Never = "never" }
     /// Whether the bytes of rows are materialised.
-    pub enum Contents { Derived = "derived", Written = "written" }
+    pub enum RowContents { Zeroed = "derived", Materialised = "written" }
     /// How the client handles a batch that the cluster rejects.
-    pub enum Refused { Again = "again", Ends = "ends" }
+    pub enum RejectedBatchPolicy { Retry = "again", EndStream = "ends" }
 
     /// The parameters of `data_streamer`.
-    pub struct Params {
+    pub struct DataStreamerParams {
         /// The number of rows to load.
         rows: u64 = "100000", "1..10000000000";
         /// The number of rows per batch (`pageSize`).
@@ -65,26 +65,26 @@ host::settings! {
         operations: u64 = "1", "1..1000";
         /// Whether the batches of a partition are sent sequentially (`chained`) or concurrently
         /// (`parallel`).
-        order: Order = "chained";
+        order: BatchOrder = "chained";
         /// Whether rows are produced on demand, or by a thread that blocks when 256 rows are
         /// waiting.
-        publisher: Publisher = "demand";
+        publisher: RowPublisher = "demand";
         /// The number of parts that the rows are split into. Each part starts when the previous one
         /// is complete.
         parts: u64 = "1", "1..100000";
         /// Whether the client connects to every node, or to one node that forwards requests to the
         /// others.
-        connections: Connections = "all";
+        connections: ConnectionMode = "all";
         /// When the index on the random column is built, relative to loading the rows.
-        index: Index = "before";
+        index: IndexBuildTime = "before";
         /// How long a partly filled page waits before it is sent.
         auto_flush: Duration = "1s", "1ms..1h";
         /// Whether rows have their real bytes (`written`), or are replaced by the same number of
         /// zeroes (`derived`).
-        contents: Contents = "derived";
+        contents: RowContents = "derived";
         /// Whether a rejected batch is retried (`again`) or ends the stream (`ends`). The cluster
         /// rejects a batch if its partition has no primary or the primary has changed.
-        refused: Refused = "again";
+        refused: RejectedBatchPolicy = "again";
         /// The maximum number of retries for a batch whose outcome is unknown.
         retries: u64 = "16", "0..1000";
     }
@@ -93,7 +93,7 @@ host::settings! {
 pub const ABOUT: &str =
     "A client streams rows into a partitioned table, and reads all of them back at the end.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
+pub fn make_workload(params: DataStreamerParams) -> Result<impl Workload, String> {
     let max_rows = ROWS_MAX.min(BODY_MAX / params.row.0);
     if params.page > max_rows {
         return Err(format!(
@@ -101,8 +101,11 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
             show_size(params.row)
         ));
     }
-    let start = move || StreamLoad { params: params.clone(), outcomes: Mutex::default() };
-    Ok(PerRun { clients: 1, start })
+    let new_load = move || DataStreamerLoad {
+        params: params.clone(),
+        outcomes_by_partition: Mutex::default(),
+    };
+    Ok(PerRunWorkload { client_count: 1, new_load })
 }
 
 /// The batches of one partition, grouped by the outcome that the client saw.
@@ -114,9 +117,9 @@ struct BatchOutcomes {
 }
 
 /// The per-run state of the workload.
-struct StreamLoad {
-    params: Params,
-    outcomes: Mutex<Vec<BatchOutcomes>>,
+struct DataStreamerLoad {
+    params: DataStreamerParams,
+    outcomes_by_partition: Mutex<Vec<BatchOutcomes>>,
 }
 
 /// The buffered rows and queued batches of one partition.
@@ -125,43 +128,43 @@ struct PartitionQueue {
     buffer: RowsBuilder,
     /// When the buffer was last turned into a batch.
     last_flush: Mono,
-    used: bool,
-    queue: VecDeque<(u64, Rows)>,
+    has_had_rows: bool,
+    queued_batches: VecDeque<(u64, Rows)>,
     batches_in_flight: u64,
 }
 
 #[derive(Default)]
-struct State {
+struct RowStreamState {
     partitions: Vec<PartitionQueue>,
     /// The number of rows that were produced and have no response yet.
-    in_flight: u64,
-    used_partitions: u64,
-    ops: u64,
+    rows_in_flight: u64,
+    used_partition_count: u64,
+    next_op_id: u64,
     /// Whether the client has abandoned the stream because a batch did not succeed.
     gave_up: bool,
 }
 
 /// The stream of one client.
-struct Stream {
-    load: Arc<StreamLoad>,
+struct RowStream {
+    load: Arc<DataStreamerLoad>,
     client: Client,
-    grid: Grid,
+    grid_client: Grid,
     thread: Thread,
-    state: Mutex<State>,
+    state: Mutex<RowStreamState>,
     batch_finished: Notify,
     /// Whether the injected bug `demand_ignored` is active.
     ignores_demand: bool,
 }
 
-impl Stream {
+impl RowStream {
     /// Returns the maximum number of rows in flight.
-    fn in_flight_limit(&self, state: &State) -> u64 {
+    fn max_rows_in_flight(&self, state: &RowStreamState) -> u64 {
         let params = &self.load.params;
-        state.used_partitions.max(1) * params.page * params.operations
+        state.used_partition_count.max(1) * params.page * params.operations
     }
 
     /// Produces the rows `next..end` and waits until all of their batches have finished.
-    async fn run(self: &Arc<Self>, mut next: u64, end: u64) {
+    async fn stream_rows(self: &Arc<Self>, mut next: u64, end: u64) {
         let params = &self.load.params;
         while next < end {
             let room = {
@@ -169,17 +172,20 @@ impl Stream {
                 if state.gave_up {
                     break;
                 }
-                self.in_flight_limit(&state).saturating_sub(state.in_flight)
+                self.max_rows_in_flight(&state).saturating_sub(state.rows_in_flight)
             };
-            let chunk =
-                CHUNK_ROWS.min(end - next).min(if self.ignores_demand { CHUNK_ROWS } else { room });
+            let chunk = ROWS_PER_CHUNK.min(end - next).min(if self.ignores_demand {
+                ROWS_PER_CHUNK
+            } else {
+                room
+            });
             if chunk == 0 {
                 self.batch_finished.notified().await;
                 continue;
             }
             let work = Work { kind: "client_row", bytes: chunk * ROW_BYTES };
             self.thread.run(work, || ()).await;
-            if params.publisher == Publisher::Blocking {
+            if params.publisher == RowPublisher::Blocking {
                 self.thread.run(Work { kind: "publisher_wake", bytes: 0 }, || ()).await;
             }
             for row in next..next + chunk {
@@ -189,7 +195,7 @@ impl Stream {
         }
         let lanes = lock(&self.state).partitions.len();
         (0..lanes).for_each(|partition| self.enqueue_batch(partition));
-        while lock(&self.state).in_flight > 0 {
+        while lock(&self.state).rows_in_flight > 0 {
             self.batch_finished.notified().await;
         }
     }
@@ -200,10 +206,10 @@ impl Stream {
         let lane = &mut state.partitions[partition];
         lane.buffer.push(row);
         let full = u64::from(lane.buffer.count()) >= self.load.params.page;
-        if !std::mem::replace(&mut lane.used, true) {
-            state.used_partitions += 1;
+        if !std::mem::replace(&mut lane.has_had_rows, true) {
+            state.used_partition_count += 1;
         }
-        state.in_flight += 1;
+        state.rows_in_flight += 1;
         drop(state);
         if full {
             self.enqueue_batch(partition);
@@ -214,31 +220,32 @@ impl Stream {
     fn enqueue_batch(self: &Arc<Self>, partition: usize) {
         let mut state = lock(&self.state);
         let now = self.client.host.now();
-        let op = state.ops;
+        let op = state.next_op_id;
         let lane = &mut state.partitions[partition];
         let Some(batch) = lane.buffer.take() else { return };
         lane.last_flush = now;
         let rows = u64::from(batch.count());
-        lane.queue.push_back((op, batch));
-        state.ops += 1;
-        let in_flight = state.in_flight;
-        let allowed = self.in_flight_limit(&state);
+        lane.queued_batches.push_back((op, batch));
+        state.next_op_id += 1;
+        let in_flight = state.rows_in_flight;
+        let allowed = self.max_rows_in_flight(&state);
         drop(state);
         let partition_ = partition as u32;
-        let event = StreamEvent::Enlisted { partition: partition_, rows, in_flight, allowed };
+        let event = LoadClientEvent::Enlisted { partition: partition_, rows, in_flight, allowed };
         self.client.host.emit(event);
-        self.send(partition);
+        self.send_queued_batches(partition);
     }
 
     /// Sends as many queued batches of a partition as its concurrency limit allows.
-    fn send(self: &Arc<Self>, partition: usize) {
+    fn send_queued_batches(self: &Arc<Self>, partition: usize) {
         let params = &self.load.params;
-        let limit = if params.order == Order::Chained { 1 } else { params.operations };
+        let limit = if params.order == BatchOrder::Chained { 1 } else { params.operations };
         loop {
             let next = {
                 let lane = &mut lock(&self.state).partitions[partition];
-                let next =
-                    (lane.batches_in_flight < limit).then(|| lane.queue.pop_front()).flatten();
+                let next = (lane.batches_in_flight < limit)
+                    .then(|| lane.queued_batches.pop_front())
+                    .flatten();
                 lane.batches_in_flight += u64::from(next.is_some());
                 next
             };
@@ -254,58 +261,60 @@ impl Stream {
     /// Sends a batch until it is acknowledged or the client gives up.
     async fn deliver_batch(&self, partition: u32, mut op: u64, batch: &Rows) {
         while !self.client.skips(op) && !lock(&self.state).gave_up {
-            let done = self.attempt(partition, op, batch).await;
+            let done = self.try_upsert_batch(partition, op, batch).await;
             let mut state = lock(&self.state);
             match done {
                 Ok(()) => return,
-                Err(Refusal::PrimaryChanged) if self.load.params.refused == Refused::Again => {
-                    op = state.ops;
-                    state.ops += 1;
+                Err(Refusal::PrimaryChanged)
+                    if self.load.params.refused == RejectedBatchPolicy::Retry =>
+                {
+                    op = state.next_op_id;
+                    state.next_op_id += 1;
                 }
                 Err(_) => state.gave_up = true,
             }
         }
     }
 
-    async fn attempt(&self, partition: u32, op: u64, batch: &Rows) -> Result<(), Refusal> {
+    async fn try_upsert_batch(&self, partition: u32, op: u64, batch: &Rows) -> Result<(), Refusal> {
         let rows = u64::from(batch.count());
-        self.client.invoked(op, "upsert", &format!("p{partition}"), rows);
+        self.client.record_invocation(op, "upsert", &format!("p{partition}"), rows);
         let body = match self.load.params.contents {
-            Contents::Written => batch.written_in(self.load.params.row.0),
-            _ => rows::body_of(batch.count(), self.load.params.row.0),
+            RowContents::Materialised => batch.materialise_sized(self.load.params.row.0),
+            _ => rows::placeholder_body_sized(batch.count(), self.load.params.row.0),
         };
-        let outcome = self.grid.upsert(partition, batch, body).await;
+        let outcome = self.grid_client.upsert(partition, batch, body).await;
         let end = match outcome.done {
-            Ok(()) => OpEnd::Ok,
-            Err(Refusal::Nonsense) => OpEnd::Fail,
-            Err(_) => OpEnd::Unknown,
+            Ok(()) => OpOutcome::Ok,
+            Err(Refusal::Nonsense) => OpOutcome::Fail,
+            Err(_) => OpOutcome::Unknown,
         };
         {
-            let outcomes = &mut lock(&self.load.outcomes)[partition as usize];
+            let outcomes = &mut lock(&self.load.outcomes_by_partition)[partition as usize];
             match end {
-                OpEnd::Ok => outcomes.acked.push(batch.clone()),
+                OpOutcome::Ok => outcomes.acked.push(batch.clone()),
                 _ => outcomes.unknown.push(batch.clone()),
             }
         }
-        self.client.returned(op, end, 0, rows);
-        let done = end == OpEnd::Ok;
+        self.client.record_return(op, end, 0, rows);
+        let done = end == OpOutcome::Ok;
         let attempts = outcome.attempts.into();
-        self.client.host.emit(StreamEvent::Over { partition, rows, done, attempts });
+        self.client.host.emit(LoadClientEvent::Over { partition, rows, done, attempts });
         outcome.done
     }
 
     fn finish_batch(self: &Arc<Self>, partition: usize, rows: u64) {
         let mut state = lock(&self.state);
         state.partitions[partition].batches_in_flight -= 1;
-        state.in_flight -= rows;
+        state.rows_in_flight -= rows;
         drop(state);
         self.batch_finished.notify_one();
-        self.send(partition);
+        self.send_queued_batches(partition);
     }
 
     /// Periodically sends the partly filled pages that have waited for `auto_flush`, in partitions
     /// with no batch in flight.
-    async fn flush(self: Arc<Self>) {
+    async fn auto_flush_loop(self: Arc<Self>) {
         let clock = self.client.host.clock();
         let every = self.load.params.auto_flush;
         loop {
@@ -325,7 +334,7 @@ impl Stream {
     }
 }
 
-impl StreamLoad {
+impl DataStreamerLoad {
     /// Builds the index on every partition. Returns false if any partition rejects the request.
     async fn build_index(&self, client: &Client, grid: &Grid, partitions: u32) -> bool {
         let refused = Arc::new(AtomicBool::new(false));
@@ -336,7 +345,7 @@ impl StreamLoad {
             thread.spawn("stream_index", async move {
                 let mut done = Err(Refusal::Unknown);
                 while matches!(done, Err(Refusal::Unknown | Refusal::NotPrimary)) {
-                    done = grid.index(partition).await.done;
+                    done = grid.build_index(partition).await.done;
                 }
                 refused.fetch_or(done.is_err(), Ordering::Relaxed);
             })
@@ -349,11 +358,11 @@ impl StreamLoad {
     }
 
     /// Scans every partition and compares its rows with the outcomes of its batches.
-    async fn compare(&self, client: &Client, grid: &Grid) {
-        let partitions = lock(&self.outcomes).len() as u32;
+    async fn scan_and_verify_rows(&self, client: &Client, grid: &Grid) {
+        let partitions = lock(&self.outcomes_by_partition).len() as u32;
         for partition in 0..partitions {
             let Some(stored) = grid.scan(partition).await else {
-                client.host.emit(StreamEvent::Unread { partition });
+                client.host.emit(LoadClientEvent::Unread { partition });
                 continue;
             };
             let sorted = |batches: &[Rows]| {
@@ -362,21 +371,21 @@ impl StreamLoad {
                 all
             };
             let (stored, done, unknown) = {
-                let outcomes = &lock(&self.outcomes)[partition as usize];
+                let outcomes = &lock(&self.outcomes_by_partition)[partition as usize];
                 (sorted(&stored), sorted(&outcomes.acked), sorted(&outcomes.unknown))
             };
             let missing = count_absent(&done, &[&stored]);
             let strange = count_absent(&stored, &[&done, &unknown]);
             let rows = stored.len() as u64;
-            client.host.emit(StreamEvent::Compared { partition, rows, missing, strange });
+            client.host.emit(LoadClientEvent::Compared { partition, rows, missing, strange });
         }
     }
 
-    fn grid(&self, client: &Client) -> Grid {
+    fn new_grid_client(&self, client: &Client) -> Grid {
         let ways = ClientOptions {
-            all: self.params.connections == Connections::All,
+            all: self.params.connections == ConnectionMode::AllNodes,
             retries: self.params.retries as u32,
-            insists: self.params.refused == Refused::Again,
+            insists: self.params.refused == RejectedBatchPolicy::Retry,
         };
         Grid::new(&client.host, &client.host.thread("main"), &client.members, ways)
     }
@@ -396,63 +405,68 @@ fn count_absent(rows: &[u64], others: &[&Vec<u64>]) -> u64 {
     rows.iter().filter(|row| !is_present(**row)).count() as u64
 }
 
-impl Load for StreamLoad {
+impl WorkloadRun for DataStreamerLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let grid = self.grid(&client);
-            let partitions = grid.ready().await;
-            client.host.emit(StreamEvent::Began { row_bytes: self.params.row.0 });
-            lock(&self.outcomes).resize_with(partitions as usize, BatchOutcomes::default);
+            let grid = self.new_grid_client(&client);
+            let partitions = grid.wait_for_primaries().await;
+            client.host.emit(LoadClientEvent::Began { row_bytes: self.params.row.0 });
+            lock(&self.outcomes_by_partition)
+                .resize_with(partitions as usize, BatchOutcomes::default);
             let mut indexed = true;
-            if self.params.index == Index::Before {
+            if self.params.index == IndexBuildTime::BeforeLoad {
                 indexed = self.build_index(&client, &grid, partitions).await;
             }
             let thread = client.host.thread("main");
             let lanes = (0..partitions).map(|_| PartitionQueue::default()).collect();
-            let stream = Arc::new(Stream {
+            let stream = Arc::new(RowStream {
                 load: self.clone(),
                 client: client.clone(),
-                grid: grid.clone(),
+                grid_client: grid.clone(),
                 thread: thread.clone(),
-                state: Mutex::new(State { partitions: lanes, ..State::default() }),
+                state: Mutex::new(RowStreamState {
+                    partitions: lanes,
+                    ..RowStreamState::default()
+                }),
                 batch_finished: Notify::new(),
-                ignores_demand: client.host.planted(Plant("demand_ignored")),
+                ignores_demand: client.host.is_bug_enabled(InjectedBug("demand_ignored")),
             });
             let _flushing =
-                CancelOnDrop(vec![thread.spawn("stream_flush", stream.clone().flush())]);
+                CancelOnDrop(vec![thread.spawn("stream_flush", stream.clone().auto_flush_loop())]);
             let rows = self.params.rows;
             let parts = self.params.parts;
             for part in 0..parts {
-                stream.run(rows * part / parts, rows * (part + 1) / parts).await;
+                stream.stream_rows(rows * part / parts, rows * (part + 1) / parts).await;
             }
             let done = |outcomes: &BatchOutcomes| {
                 outcomes.acked.iter().map(|rows| u64::from(rows.count())).sum::<u64>()
             };
-            let stored = lock(&self.outcomes).iter().map(done).sum();
+            let stored = lock(&self.outcomes_by_partition).iter().map(done).sum();
             if lock(&stream.state).gave_up {
-                client.host.emit(StreamEvent::GaveUp { rows: stored, of: rows });
+                client.host.emit(LoadClientEvent::GaveUp { rows: stored, of: rows });
             } else {
-                client.host.emit(StreamEvent::Streamed { rows });
-                if self.params.index == Index::After {
+                client.host.emit(LoadClientEvent::Streamed { rows });
+                if self.params.index == IndexBuildTime::AfterLoad {
                     indexed = self.build_index(&client, &grid, partitions).await;
                 }
                 if indexed {
-                    client.host.emit(StreamEvent::Loaded { rows: stored });
+                    client.host.emit(LoadClientEvent::Loaded { rows: stored });
                 }
             }
-            self.compare(&client, &grid).await;
+            self.scan_and_verify_rows(&client, &grid).await;
         })
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let grid = self.grid(&client);
-            self.compare(&client, &grid).await;
+            let grid = self.new_grid_client(&client);
+            self.scan_and_verify_rows(&client, &grid).await;
         })
     }
 
     fn untested(&self) -> Option<String> {
-        let none_acked = lock(&self.outcomes).iter().all(|outcomes| outcomes.acked.is_empty());
+        let none_acked =
+            lock(&self.outcomes_by_partition).iter().all(|outcomes| outcomes.acked.is_empty());
         none_acked.then(|| "no batch of `data_streamer` was acknowledged".to_string())
     }
 }

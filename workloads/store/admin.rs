@@ -5,51 +5,52 @@
 
 use std::sync::Mutex;
 
-use seed::workload::{Client, RunProbe};
-use store::client::{NO_LEADER, NO_REPLY, Outcome, UNKNOWN_LEADER};
+use seed::workload::{Client, RunInspector};
+use store::client::{Outcome, REASON_NO_LEADER, REASON_NO_REPLY, REASON_UNKNOWN_LEADER};
 
 use crate::common::mutex::lock;
 
 /// The outcomes of the admin requests of all clients of one workload.
 #[derive(Default)]
-pub(crate) struct AdminRequests(Mutex<Tally>);
+pub(crate) struct AdminRequestTracker(Mutex<AdminRequestTally>);
 
 #[derive(Default)]
-struct Tally {
+struct AdminRequestTally {
     /// Set by the first request.
-    probe: Option<RunProbe>,
+    run_probe: Option<RunInspector>,
     /// The number of requests that are in flight or timed out.
-    unanswered: u64,
-    applied: bool,
+    unanswered_count: u64,
+    any_applied: bool,
     last_rejection: Option<&'static str>,
 }
 
-impl AdminRequests {
+impl AdminRequestTracker {
     /// Records that a client issues a request.
-    pub(crate) fn issued(&self, client: &Client) {
+    pub(crate) fn record_issued(&self, client: &Client) {
         let mut tally = lock(&self.0);
-        tally.probe = Some(client.probe());
-        tally.unanswered += 1;
+        tally.run_probe = Some(client.run_inspector());
+        tally.unanswered_count += 1;
     }
 
     /// Records the outcome of an issued request.
-    pub(crate) fn ended(&self, outcome: &Outcome) {
+    pub(crate) fn record_outcome(&self, outcome: &Outcome) {
         let mut tally = lock(&self.0);
         match outcome {
-            Outcome::Unknown | Outcome::Fail(NO_LEADER | NO_REPLY | UNKNOWN_LEADER) => return,
-            Outcome::Ok { .. } => tally.applied = true,
+            Outcome::Unknown
+            | Outcome::Fail(REASON_NO_LEADER | REASON_NO_REPLY | REASON_UNKNOWN_LEADER) => return,
+            Outcome::Ok { .. } => tally.any_applied = true,
             Outcome::Fail(why) => tally.last_rejection = Some(why),
             Outcome::Mismatch { .. } => tally.last_rejection = Some("version mismatch"),
         }
-        tally.unanswered -= 1;
+        tally.unanswered_count -= 1;
     }
 
     /// Returns the reason why the requests tested nothing, or `None` if they tested something.
     /// `not_issued` supplies the reason if there was no request.
-    pub(crate) fn untested(&self, not_issued: impl FnOnce() -> String) -> Option<String> {
+    pub(crate) fn untested_reason(&self, not_issued: impl FnOnce() -> String) -> Option<String> {
         let tally = lock(&self.0);
-        let Some(probe) = tally.probe else { return Some(not_issued()) };
-        if tally.applied || (tally.unanswered > 0 && probe.faults_had_effect()) {
+        let Some(probe) = tally.run_probe else { return Some(not_issued()) };
+        if tally.any_applied || (tally.unanswered_count > 0 && probe.faults_had_effect()) {
             return None;
         }
         Some(match tally.last_rejection {

@@ -12,35 +12,39 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::Rng;
-use seed::event::OpEnd;
+use seed::event::OpOutcome;
 use seed::workload::Client;
-use store::client::{Client as Store, DuplicateRequest, GetResult, Outcome, Pauses, RetryPolicy};
+use store::client::{Backoff, Client as Store, DuplicateRequest, GetResult, Outcome, RetryPolicy};
 
 use crate::common::mutex::lock;
-use crate::common::values::START_OFFSETS;
+use crate::common::values::POOL_START_OFFSET_COUNT;
 
 /// The value id reported for a corrupt value.
-const CORRUPT: u64 = u64::MAX;
+const CORRUPT_VALUE_ID: u64 = u64::MAX;
 
 /// Samples a value: first its size, then its offset in `pool`.
 pub(crate) fn sample_value(pool: &Bytes, (min, max): (u64, u64), rng: &mut Rng) -> Bytes {
     let len = rng.between(min, max) as usize;
-    let start = rng.below(START_OFFSETS as u64) as usize;
+    let start = rng.below(POOL_START_OFFSET_COUNT as u64) as usize;
     pool.slice(start..start + len)
 }
 
 /// Returns the operation numbers of one client. Operations are assigned to clients round-robin.
-pub(crate) fn ops(client: u64, clients: u64, count: u64) -> impl Iterator<Item = u64> {
+pub(crate) fn client_op_numbers(
+    client: u64,
+    clients: u64,
+    count: u64,
+) -> impl Iterator<Item = u64> {
     (client..count).step_by(clients as usize)
 }
 
 /// Creates a store client with the retry policy `default_policy`. Active faults can override the
 /// policy. A client that a fault hurries retries without backoff.
-pub(crate) fn connect(client: &Client, default_policy: RetryPolicy) -> Store {
+pub(crate) fn new_store_client(client: &Client, default_policy: RetryPolicy) -> Store {
     let handle = client.clone();
     let current_policy = move || {
-        let urges = handle.urges();
-        let pauses = if urges.hurry.is_some() { Pauses::None } else { default_policy.pauses };
+        let urges = handle.use_retry_hints();
+        let pauses = if urges.hurry.is_some() { Backoff::None } else { default_policy.pauses };
         let twice = urges.repeat.map(|(after, elsewhere)| DuplicateRequest { after, elsewhere });
         RetryPolicy {
             each: urges.hurry.or(default_policy.each),
@@ -57,16 +61,16 @@ pub(crate) fn connect(client: &Client, default_policy: RetryPolicy) -> Store {
 /// the default timeout.
 pub(crate) fn retry_policy(attempt: Duration, backoff: bool) -> RetryPolicy {
     let each = (!attempt.is_zero()).then_some(attempt);
-    let pauses = if backoff { Pauses::Growing } else { Pauses::None };
+    let pauses = if backoff { Backoff::Growing } else { Backoff::None };
     RetryPolicy { each, pauses, ..RetryPolicy::default() }
 }
 
 /// Returns the recorded outcome and version of a command. A version mismatch counts as a failure.
-pub(crate) fn op_end(outcome: &Outcome) -> (OpEnd, u64) {
+pub(crate) fn op_end_and_version(outcome: &Outcome) -> (OpOutcome, u64) {
     match outcome {
-        Outcome::Ok { version } => (OpEnd::Ok, *version),
-        Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpEnd::Fail, 0),
-        Outcome::Unknown => (OpEnd::Unknown, 0),
+        Outcome::Ok { version } => (OpOutcome::Ok, *version),
+        Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpOutcome::Fail, 0),
+        Outcome::Unknown => (OpOutcome::Unknown, 0),
     }
 }
 
@@ -82,15 +86,15 @@ pub(crate) struct KeyTracker(Arc<Mutex<TrackedKeys>>);
 #[derive(Default)]
 struct TrackedKeys {
     /// Maps each key to the first client that used it. That client reads it back.
-    keys: BTreeMap<String, u64>,
+    first_client_by_key: BTreeMap<String, u64>,
     /// The written values, by value id.
-    values: BTreeMap<u64, Bytes>,
+    values_by_id: BTreeMap<u64, Bytes>,
 }
 
 impl KeyTracker {
     /// Records that `client` uses `key`.
     pub(crate) fn record_key(&self, client: u64, key: &str) {
-        let keys = &mut lock(&self.0).keys;
+        let keys = &mut lock(&self.0).first_client_by_key;
         if !keys.contains_key(key) {
             keys.insert(key.to_string(), client);
         }
@@ -98,33 +102,33 @@ impl KeyTracker {
 
     /// Records that a client is about to write `value` with this `id`.
     pub(crate) fn record_value(&self, id: u64, value: &Bytes) {
-        lock(&self.0).values.insert(id, value.clone());
+        lock(&self.0).values_by_id.insert(id, value.clone());
     }
 
-    /// Returns the id of a value that was read, or `CORRUPT` if its bytes differ from those written
+    /// Returns the id of a value that was read, or `CORRUPT_VALUE_ID` if its bytes differ from those written
     /// with that id.
-    pub(crate) fn identify(&self, client: u64, op: u64, read: &Bytes) -> u64 {
+    pub(crate) fn identify_value(&self, client: u64, op: u64, read: &Bytes) -> u64 {
         let id = value_id(client, op);
         let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();
-        match lock(&self.0).values.get(&id) {
+        match lock(&self.0).values_by_id.get(&id) {
             Some(written) if shared(written, read) || written == read => id,
-            Some(_) => CORRUPT,
+            Some(_) => CORRUPT_VALUE_ID,
             None => id,
         }
     }
 
     /// Reads back the keys that `client` was the first to use, with a timeout of `within` per key.
     pub(crate) async fn read_back(&self, client: &Client, within: Duration) {
-        let mut store = connect(client, RetryPolicy::default());
-        let all = lock(&self.0).keys.clone();
+        let mut store = new_store_client(client, RetryPolicy::default());
+        let all = lock(&self.0).first_client_by_key.clone();
         for (key, _) in all.iter().filter(|(_, reader)| **reader == client.number) {
             match store.get(key.as_bytes(), within).await {
                 GetResult::Value { version, client: writer, op, value } => {
-                    let id = self.identify(writer, op, &value);
-                    client.read_back(key, Some((version, id)));
+                    let id = self.identify_value(writer, op, &value);
+                    client.record_read_back(key, Some((version, id)));
                 }
-                GetResult::Missing => client.read_back(key, None),
-                GetResult::Fail(_) => client.read_back_failed(key),
+                GetResult::Missing => client.record_read_back(key, None),
+                GetResult::Fail(_) => client.record_failed_read_back(key),
             }
         }
     }
@@ -133,22 +137,26 @@ impl KeyTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::values::POOL;
+    use crate::common::values::RANDOM_POOL;
 
     #[test]
     fn every_operation_belongs_to_one_client() {
-        let mut all: Vec<u64> = (0..3).flat_map(|client| ops(client, 3, 10)).collect();
+        let mut all: Vec<u64> =
+            (0..3).flat_map(|client| client_op_numbers(client, 3, 10)).collect();
         all.sort_unstable();
         assert_eq!(all, (0..10).collect::<Vec<u64>>());
-        assert_eq!(ops(1, 3, 10).collect::<Vec<u64>>(), [1, 4, 7]);
+        assert_eq!(client_op_numbers(1, 3, 10).collect::<Vec<u64>>(), [1, 4, 7]);
     }
 
     #[test]
     fn sampled_value_is_a_slice_of_the_pool() {
-        let pool = POOL.as_ptr() as usize..POOL.as_ptr() as usize + POOL.len();
+        let pool = RANDOM_POOL.as_ptr() as usize..RANDOM_POOL.as_ptr() as usize + RANDOM_POOL.len();
         for seed in 0..20 {
-            let value =
-                sample_value(&POOL, (16_000_000, 16_000_000), &mut Rng::from_key([seed; 32]));
+            let value = sample_value(
+                &RANDOM_POOL,
+                (16_000_000, 16_000_000),
+                &mut Rng::from_key([seed; 32]),
+            );
             assert_eq!(value.len(), 16_000_000);
             assert!(pool.contains(&(value.as_ptr() as usize)));
         }
@@ -159,8 +167,8 @@ mod tests {
         let tracker = KeyTracker::default();
         let id = value_id(1, 5);
         tracker.record_value(id, &Bytes::from_static(b"noise"));
-        assert_eq!(tracker.identify(1, 5, &Bytes::from(b"noise".to_vec())), id);
-        assert_eq!(tracker.identify(1, 5, &Bytes::from_static(b"noisy")), CORRUPT);
-        assert_eq!(tracker.identify(9, 9, &Bytes::from_static(b"noise")), value_id(9, 9));
+        assert_eq!(tracker.identify_value(1, 5, &Bytes::from(b"noise".to_vec())), id);
+        assert_eq!(tracker.identify_value(1, 5, &Bytes::from_static(b"noisy")), CORRUPT_VALUE_ID);
+        assert_eq!(tracker.identify_value(9, 9, &Bytes::from_static(b"noise")), value_id(9, 9));
     }
 }

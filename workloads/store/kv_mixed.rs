@@ -17,20 +17,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::Rng;
-use host::unit::{Ratio, Size, Span};
-use seed::event::OpEnd;
-use seed::workload::{Client, ClientFuture, Load, Workload};
-use store::client::{Client as Store, GetResult, Item, Listing, Outcome, RetryPolicy};
+use host::unit::{DurationRange, Ratio, Size};
+use seed::event::OpOutcome;
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use store::client::{Client as Store, GetResult, Item, Outcome, RangeResult, RetryPolicy};
 
-use crate::common::per_run::PerRun;
-use crate::common::progress::Progress;
+use crate::common::per_run::PerRunWorkload;
+use crate::common::progress::SuccessTracker;
 use crate::common::timing;
 use crate::common::values;
 use crate::store::kv::{self, KeyTracker, value_id};
 
 host::settings! {
     /// The parameters of `kv_mixed`.
-    pub struct Params {
+    pub struct KvMixedParams {
         /// The number of concurrent clients. Each runs one operation at a time.
         clients: u64 = "5", "1..10000";
         /// The total number of operations across all clients.
@@ -43,7 +43,7 @@ host::settings! {
         /// The number of keys, which all clients share.
         key_space: u64 = "20", "1..1000000000";
         /// The pause after each operation.
-        think: Span = "0ns", "0ns..1h";
+        think: DurationRange = "0ns", "0ns..1h";
         /// Each client starts after a random delay of at most this duration.
         stagger: Duration = "20ms", "0ns..1h";
         /// The timeout of an operation, including all retries.
@@ -69,9 +69,9 @@ host::settings! {
 pub const ABOUT: &str = "Clients run put, delete, compare-and-set, get and range operations on shared keys, and read \
      every key back after the final power loss.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
-    let sizes = values::sizes(params.value, params.value_max)?;
-    let all: u32 = params.fractions().iter().map(|(_, fraction)| fraction.0).sum();
+pub fn make_workload(params: KvMixedParams) -> Result<impl Workload, String> {
+    let sizes = values::value_size_range(params.value, params.value_max)?;
+    let all: u32 = params.op_fractions().iter().map(|(_, fraction)| fraction.0).sum();
     if all > 1_000_000 {
         let all = f64::from(all) / 10_000.0;
         return Err(format!(
@@ -79,66 +79,69 @@ pub fn make(params: Params) -> Result<impl Workload, String> {
              not exceed 100%"
         ));
     }
-    Ok(PerRun { clients: params.clients, start: move || load(&params, sizes) })
+    Ok(PerRunWorkload {
+        client_count: params.clients,
+        new_load: move || new_mixed_load(&params, sizes),
+    })
 }
 
-fn load(params: &Params, sizes: (u64, u64)) -> MixedLoad {
-    MixedLoad {
+fn new_mixed_load(params: &KvMixedParams, value_size_range: (u64, u64)) -> KvMixedLoad {
+    KvMixedLoad {
         params: params.clone(),
-        sizes,
-        tracker: KeyTracker::default(),
-        progress: Progress::default(),
+        value_size_range,
+        key_tracker: KeyTracker::default(),
+        successes: SuccessTracker::default(),
     }
 }
 
 /// The kind of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum KvOpKind {
     Put,
     Get,
     Delete,
     CompareAndSet,
     Range,
-    Transfer,
+    TransferLeadership,
 }
 
 /// The maximum number of keys that one range operation reads.
 const MAX_RANGE_KEYS: u64 = 16;
 
-impl Params {
+impl KvMixedParams {
     fn retry_policy(&self) -> RetryPolicy {
         kv::retry_policy(self.attempt, self.backoff)
     }
 
-    fn fractions(&self) -> [(Kind, Ratio); 5] {
+    fn op_fractions(&self) -> [(KvOpKind, Ratio); 5] {
         [
-            (Kind::Get, self.gets),
-            (Kind::Delete, self.deletes),
-            (Kind::CompareAndSet, self.cas),
-            (Kind::Range, self.ranges),
-            (Kind::Transfer, self.transfers),
+            (KvOpKind::Get, self.gets),
+            (KvOpKind::Delete, self.deletes),
+            (KvOpKind::CompareAndSet, self.cas),
+            (KvOpKind::Range, self.ranges),
+            (KvOpKind::TransferLeadership, self.transfers),
         ]
     }
 
-    fn kind(&self, mut roll: u32) -> Kind {
-        for (kind, fraction) in self.fractions() {
+    fn op_kind_for_roll(&self, mut roll: u32) -> KvOpKind {
+        for (kind, fraction) in self.op_fractions() {
             match roll.checked_sub(fraction.0) {
                 Some(rest) => roll = rest,
                 None => return kind,
             }
         }
-        Kind::Put
+        KvOpKind::Put
     }
 
     /// Returns the name of a key. Names are zero-padded, so they sort in numeric order.
-    fn name(&self, key: u64) -> String {
+    fn key_name(&self, key: u64) -> String {
         let width = (self.key_space - 1).to_string().len();
         format!("k{key:0width$}")
     }
 
     /// Returns the names of up to `keys` consecutive keys, starting at `first`.
-    fn slice(&self, first: u64, keys: u64) -> Vec<String> {
-        (first..self.key_space.min(first + keys)).map(|key| self.name(key)).collect()
+    fn key_names_from(&self, first: u64, keys: u64) -> Vec<String> {
+        (first..self.key_space.min(first + keys)).map(|key| self.key_name(key)).collect()
     }
 }
 
@@ -146,159 +149,169 @@ impl Params {
 /// changes only the kinds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct SampledOp {
-    op: u64,
-    kind: Kind,
-    key: u64,
+    op_number: u64,
+    kind: KvOpKind,
+    key_index: u64,
     value: Bytes,
     /// The number of keys to read, for a range.
-    keys: u64,
+    range_key_count: u64,
     /// The index of the target member, for a leadership transfer.
-    member: usize,
+    transfer_target: usize,
     pause: Duration,
 }
 
 /// The per-run state of the workload.
-struct MixedLoad {
-    params: Params,
-    sizes: (u64, u64),
-    tracker: KeyTracker,
-    progress: Progress,
+struct KvMixedLoad {
+    params: KvMixedParams,
+    value_size_range: (u64, u64),
+    key_tracker: KeyTracker,
+    successes: SuccessTracker,
 }
 
 /// The state of one running client.
-struct Worker<'a> {
-    load: &'a MixedLoad,
+struct KvMixedWorker<'a> {
+    load: &'a KvMixedLoad,
     client: &'a Client,
-    store: Store,
+    store_client: Store,
     /// The version of each key when this client last saw it; 0 if it was missing.
-    seen: BTreeMap<String, u64>,
+    last_seen_versions: BTreeMap<String, u64>,
 }
 
-impl MixedLoad {
-    fn sample(&self, members: usize, op: u64, rng: &mut Rng) -> SampledOp {
-        let kind = self.params.kind(rng.below(1_000_000) as u32);
+impl KvMixedLoad {
+    fn sample_op(&self, members: usize, op_number: u64, rng: &mut Rng) -> SampledOp {
+        let kind = self.params.op_kind_for_roll(rng.below(1_000_000) as u32);
         SampledOp {
-            op,
+            op_number,
             kind,
-            key: rng.below(self.params.key_space),
-            value: kv::sample_value(&values::POOL, self.sizes, rng),
-            keys: rng.between(1, MAX_RANGE_KEYS),
-            member: rng.below(members as u64) as usize,
+            key_index: rng.below(self.params.key_space),
+            value: kv::sample_value(&values::RANDOM_POOL, self.value_size_range, rng),
+            range_key_count: rng.between(1, MAX_RANGE_KEYS),
+            transfer_target: rng.below(members as u64) as usize,
             pause: timing::sample_span(self.params.think, rng),
         }
     }
 }
 
-impl Worker<'_> {
+impl KvMixedWorker<'_> {
     async fn execute(&mut self, sampled: &SampledOp) {
-        let key = self.load.params.name(sampled.key);
-        if !matches!(sampled.kind, Kind::Range | Kind::Transfer) {
-            self.load.tracker.record_key(self.client.number, &key);
+        let key = self.load.params.key_name(sampled.key_index);
+        if !matches!(sampled.kind, KvOpKind::Range | KvOpKind::TransferLeadership) {
+            self.load.key_tracker.record_key(self.client.number, &key);
         }
         match sampled.kind {
-            Kind::Put | Kind::CompareAndSet | Kind::Delete => self.command(sampled, key).await,
-            Kind::Get => self.get(sampled, key).await,
-            Kind::Range => self.range(sampled).await,
-            Kind::Transfer => self.transfer(sampled).await,
+            KvOpKind::Put | KvOpKind::CompareAndSet | KvOpKind::Delete => {
+                self.execute_write(sampled, key).await
+            }
+            KvOpKind::Get => self.execute_get(sampled, key).await,
+            KvOpKind::Range => self.execute_range(sampled).await,
+            KvOpKind::TransferLeadership => self.execute_transfer(sampled).await,
         }
     }
 
-    async fn command(&mut self, sampled: &SampledOp, key: String) {
-        let op = sampled.op;
+    async fn execute_write(&mut self, sampled: &SampledOp, key: String) {
+        let op = sampled.op_number;
         let within = self.load.params.within;
         let (id, value) = match sampled.kind {
-            Kind::Delete => (0, Bytes::new()),
+            KvOpKind::Delete => (0, Bytes::new()),
             _ => (value_id(self.client.number, op), sampled.value.clone()),
         };
         if id > 0 {
-            self.load.tracker.record_value(id, &value);
+            self.load.key_tracker.record_value(id, &value);
         }
-        let store = &mut self.store;
+        let store = &mut self.store_client;
         let outcome = match sampled.kind {
-            Kind::Delete => {
-                self.client.invoked(op, "delete", &key, id);
+            KvOpKind::Delete => {
+                self.client.record_invocation(op, "delete", &key, id);
                 store.delete(key.as_bytes(), op, within).await
             }
-            Kind::CompareAndSet => {
-                self.client.invoked(op, "cas", &key, id);
-                let expected = self.seen.get(&key).copied().unwrap_or(0);
-                self.client.expects(op, expected);
+            KvOpKind::CompareAndSet => {
+                self.client.record_invocation(op, "cas", &key, id);
+                let expected = self.last_seen_versions.get(&key).copied().unwrap_or(0);
+                self.client.record_expected_version(op, expected);
                 store.compare_and_set(key.as_bytes(), op, expected, value, within).await
             }
             _ => {
-                self.client.invoked(op, "put", &key, id);
+                self.client.record_invocation(op, "put", &key, id);
                 store.put(key.as_bytes(), op, value, within).await
             }
         };
-        let (end, version) = kv::op_end(&outcome);
-        self.load.progress.note(end == OpEnd::Ok);
-        self.client.returned(op, end, version, id);
+        let (end, version) = kv::op_end_and_version(&outcome);
+        self.load.successes.record_outcome(end == OpOutcome::Ok);
+        self.client.record_return(op, end, version, id);
         match outcome {
-            Outcome::Ok { .. } if sampled.kind == Kind::Delete => self.seen.insert(key, 0),
+            Outcome::Ok { .. } if sampled.kind == KvOpKind::Delete => {
+                self.last_seen_versions.insert(key, 0)
+            }
             Outcome::Ok { version } | Outcome::Mismatch { version } => {
-                self.seen.insert(key, version)
+                self.last_seen_versions.insert(key, version)
             }
             Outcome::Fail(_) | Outcome::Unknown => None,
         };
     }
 
-    async fn get(&mut self, sampled: &SampledOp, key: String) {
-        self.client.invoked(sampled.op, "get", &key, 0);
-        let found = match self.store.get(key.as_bytes(), self.load.params.within).await {
+    async fn execute_get(&mut self, sampled: &SampledOp, key: String) {
+        self.client.record_invocation(sampled.op_number, "get", &key, 0);
+        let found = match self.store_client.get(key.as_bytes(), self.load.params.within).await {
             GetResult::Value { version, client, op, value } => {
-                Some((version, self.load.tracker.identify(client, op, &value)))
+                Some((version, self.load.key_tracker.identify_value(client, op, &value)))
             }
             GetResult::Missing => None,
-            GetResult::Fail(_) => return self.client.returned(sampled.op, OpEnd::Fail, 0, 0),
+            GetResult::Fail(_) => {
+                return self.client.record_return(sampled.op_number, OpOutcome::Fail, 0, 0);
+            }
         };
-        self.load.progress.note(true);
-        self.client.read(sampled.op, &key, found);
+        self.load.successes.record_outcome(true);
+        self.client.record_read(sampled.op_number, &key, found);
         let (version, id) = found.unwrap_or((0, 0));
-        self.client.returned(sampled.op, OpEnd::Ok, version, id);
-        self.seen.insert(key, version);
+        self.client.record_return(sampled.op_number, OpOutcome::Ok, version, id);
+        self.last_seen_versions.insert(key, version);
     }
 
-    async fn range(&mut self, sampled: &SampledOp) {
-        let keys = self.load.params.slice(sampled.key, sampled.keys);
+    async fn execute_range(&mut self, sampled: &SampledOp) {
+        let keys = self.load.params.key_names_from(sampled.key_index, sampled.range_key_count);
         let first = &keys[0];
         let last = &keys[keys.len() - 1];
-        self.client.invoked(sampled.op, "range", &format!("{first}..{last}"), 0);
+        self.client.record_invocation(sampled.op_number, "range", &format!("{first}..{last}"), 0);
         // The smallest key after `last`, as the exclusive end of the range.
         let range_end = format!("{last}\0");
         let from = first.as_bytes();
         let to = range_end.as_bytes();
         let limit = keys.len() as u32;
-        match self.store.range(from, to, limit, self.load.params.within).await {
-            Listing::Items { items, more } => {
-                self.load.progress.note(true);
-                let covered = covered_keys(&keys, &items, more);
+        match self.store_client.range(from, to, limit, self.load.params.within).await {
+            RangeResult::Items { items, more } => {
+                self.load.successes.record_outcome(true);
+                let covered = count_covered_keys(&keys, &items, more);
                 for key in keys.into_iter().take(covered) {
                     let item = items.iter().find(|item| item.key == key.as_bytes());
                     let found = item.map(|item| {
-                        let id = self.load.tracker.identify(item.client, item.op, &item.value);
+                        let id =
+                            self.load.key_tracker.identify_value(item.client, item.op, &item.value);
                         (item.version, id)
                     });
-                    self.client.read(sampled.op, &key, found);
-                    self.seen.insert(key, found.map_or(0, |(version, _)| version));
+                    self.client.record_read(sampled.op_number, &key, found);
+                    self.last_seen_versions.insert(key, found.map_or(0, |(version, _)| version));
                 }
-                self.client.returned(sampled.op, OpEnd::Ok, 0, 0);
+                self.client.record_return(sampled.op_number, OpOutcome::Ok, 0, 0);
             }
-            Listing::Fail(_) => self.client.returned(sampled.op, OpEnd::Fail, 0, 0),
+            RangeResult::Fail(_) => {
+                self.client.record_return(sampled.op_number, OpOutcome::Fail, 0, 0)
+            }
         }
     }
 
-    async fn transfer(&mut self, sampled: &SampledOp) {
-        let member = &self.client.members.all[sampled.member];
-        self.client.invoked(sampled.op, "transfer", &member.name, 0);
-        let outcome = self.store.transfer(member.id, self.load.params.within).await;
-        let (end, version) = kv::op_end(&outcome);
-        self.load.progress.note(end == OpEnd::Ok);
-        self.client.returned(sampled.op, end, version, 0);
+    async fn execute_transfer(&mut self, sampled: &SampledOp) {
+        let member = &self.client.members.all[sampled.transfer_target];
+        self.client.record_invocation(sampled.op_number, "transfer", &member.name, 0);
+        let outcome =
+            self.store_client.transfer_leadership(member.id, self.load.params.within).await;
+        let (end, version) = kv::op_end_and_version(&outcome);
+        self.load.successes.record_outcome(end == OpOutcome::Ok);
+        self.client.record_return(sampled.op_number, end, version, 0);
     }
 }
 
 /// Returns how many of `keys` a possibly truncated range response covers.
-fn covered_keys(keys: &[String], items: &[Item], more: bool) -> usize {
+fn count_covered_keys(keys: &[String], items: &[Item], more: bool) -> usize {
     match (more, items.last()) {
         (false, _) => keys.len(),
         (true, None) => 0,
@@ -306,17 +319,22 @@ fn covered_keys(keys: &[String], items: &[Item], more: bool) -> usize {
     }
 }
 
-impl Load for MixedLoad {
+impl WorkloadRun for KvMixedLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            self.progress.start(&client);
-            let store = kv::connect(&client, self.params.retry_policy());
-            let mut worker = Worker { load: &self, client: &client, store, seen: BTreeMap::new() };
+            self.successes.record_client_start(&client);
+            let store_client = kv::new_store_client(&client, self.params.retry_policy());
+            let mut worker = KvMixedWorker {
+                load: &self,
+                client: &client,
+                store_client,
+                last_seen_versions: BTreeMap::new(),
+            };
             timing::stagger_start(&client, self.params.stagger).await;
-            let ops = kv::ops(client.index, self.params.clients, self.params.count);
+            let ops = kv::client_op_numbers(client.index, self.params.clients, self.params.count);
             for op in ops {
                 let members = client.members.all.len();
-                let sampled = self.sample(members, op, &mut client.host.rng("load", op));
+                let sampled = self.sample_op(members, op, &mut client.host.rng("load", op));
                 // An operation that the plan skips still pauses, so later operations keep roughly
                 // their timing.
                 if !client.skips(op) {
@@ -328,7 +346,7 @@ impl Load for MixedLoad {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.tracker.read_back(&client, self.read_back_timeout()).await })
+        Box::pin(async move { self.key_tracker.read_back(&client, self.read_back_timeout()).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -336,7 +354,9 @@ impl Load for MixedLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        self.progress.is_stuck().then(|| "no operation of `kv_mixed` succeeded".to_string())
+        self.successes
+            .is_stuck_without_faults()
+            .then(|| "no operation of `kv_mixed` succeeded".to_string())
     }
 }
 
@@ -345,57 +365,67 @@ mod tests {
     use super::*;
     use seed::registry::{Params as Written, workload};
 
-    fn with(settings: &[(&str, &str)]) -> MixedLoad {
-        let mut params = Params::default();
+    fn load_with_settings(settings: &[(&str, &str)]) -> KvMixedLoad {
+        let mut params = KvMixedParams::default();
         for (key, text) in settings {
             host::settings::Settings::set(&mut params, key, text).expect("the setting is valid");
         }
-        load(&params, values::sizes(params.value, params.value_max).expect("the sizes are valid"))
+        new_mixed_load(
+            &params,
+            values::value_size_range(params.value, params.value_max).expect("the sizes are valid"),
+        )
     }
 
-    fn sample(load: &MixedLoad, op: u64) -> SampledOp {
+    fn sample_seeded_op(load: &KvMixedLoad, op: u64) -> SampledOp {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&op.to_le_bytes());
-        load.sample(3, op, &mut Rng::from_key(key))
+        load.sample_op(3, op, &mut Rng::from_key(key))
     }
 
     #[test]
     fn kinds_follow_the_configured_percentages() {
-        let load =
-            with(&[("gets", "20%"), ("deletes", "10%"), ("cas", "30%"), ("transfers", "1%")]);
+        let load = load_with_settings(&[
+            ("gets", "20%"),
+            ("deletes", "10%"),
+            ("cas", "30%"),
+            ("transfers", "1%"),
+        ]);
         let mut kinds = BTreeMap::new();
         for op in 0..2_000 {
-            *kinds.entry(sample(&load, op).kind).or_insert(0_i32) += 1;
+            *kinds.entry(sample_seeded_op(&load, op).kind).or_insert(0_i32) += 1;
         }
         let near =
             |kind, want: i32| assert!((kinds[&kind] - want).abs() < 100, "{kind:?}: {kinds:?}");
-        near(Kind::Get, 400);
-        near(Kind::Delete, 200);
-        near(Kind::CompareAndSet, 600);
-        near(Kind::Range, 100);
-        near(Kind::Put, 680);
-        assert!((1..60).contains(&kinds[&Kind::Transfer]), "{kinds:?}");
+        near(KvOpKind::Get, 400);
+        near(KvOpKind::Delete, 200);
+        near(KvOpKind::CompareAndSet, 600);
+        near(KvOpKind::Range, 100);
+        near(KvOpKind::Put, 680);
+        assert!((1..60).contains(&kinds[&KvOpKind::TransferLeadership]), "{kinds:?}");
     }
 
     #[test]
     fn changing_percentages_changes_only_kinds() {
-        let some = with(&[]);
-        let none = with(&[("gets", "0%"), ("ranges", "0%"), ("cas", "0%")]);
+        let some = load_with_settings(&[]);
+        let none = load_with_settings(&[("gets", "0%"), ("ranges", "0%"), ("cas", "0%")]);
         for op in 0..50 {
-            let a = sample(&some, op);
-            let b = sample(&none, op);
-            assert_eq!(SampledOp { kind: Kind::Put, ..a }, SampledOp { kind: Kind::Put, ..b });
+            let a = sample_seeded_op(&some, op);
+            let b = sample_seeded_op(&none, op);
+            assert_eq!(
+                SampledOp { kind: KvOpKind::Put, ..a },
+                SampledOp { kind: KvOpKind::Put, ..b }
+            );
         }
     }
 
     #[test]
     fn key_names_sort_in_numeric_order() {
-        let load = with(&[("key_space", "1000")]);
-        let names: Vec<String> = (0..1000).map(|key| load.params.name(key)).collect();
+        let load = load_with_settings(&[("key_space", "1000")]);
+        let names: Vec<String> = (0..1000).map(|key| load.params.key_name(key)).collect();
         assert!(names.is_sorted());
         assert_eq!(names[7], "k007");
-        assert_eq!(load.params.slice(998, 16), ["k998", "k999"]);
-        assert_eq!(load.params.slice(0, 2), ["k000", "k001"]);
+        assert_eq!(load.params.key_names_from(998, 16), ["k998", "k999"]);
+        assert_eq!(load.params.key_names_from(0, 2), ["k000", "k001"]);
     }
 
     #[test]
@@ -408,10 +438,10 @@ mod tests {
             op: 1,
             value: Bytes::new(),
         };
-        assert_eq!(covered_keys(&keys, &[], false), 4);
-        assert_eq!(covered_keys(&keys, &[], true), 0);
-        assert_eq!(covered_keys(&keys, &[item("k2")], true), 2);
-        assert_eq!(covered_keys(&keys, &[item("k1"), item("k4")], true), 4);
+        assert_eq!(count_covered_keys(&keys, &[], false), 4);
+        assert_eq!(count_covered_keys(&keys, &[], true), 0);
+        assert_eq!(count_covered_keys(&keys, &[item("k2")], true), 2);
+        assert_eq!(count_covered_keys(&keys, &[item("k1"), item("k4")], true), 4);
     }
 
     #[test]
@@ -420,7 +450,7 @@ mod tests {
             pairs.iter().map(|(key, text)| (key.to_string(), text.to_string())).collect()
         };
         let at_limit = written(&[("gets", "75%"), ("transfers", "0%")]);
-        let word = workload("kv_mixed", ABOUT, make);
+        let word = workload("kv_mixed", ABOUT, make_workload);
         assert!(word.make(&at_limit).is_ok());
         let (_, why) =
             word.make(&written(&[("gets", "76%")])).err().expect("the parameters are rejected");

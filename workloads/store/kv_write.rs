@@ -15,23 +15,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::Rng;
-use host::unit::{Ratio, Size, Span};
-use seed::event::OpEnd;
-use seed::workload::{Client, ClientFuture, Load, Workload};
+use host::unit::{DurationRange, Ratio, Size};
+use seed::event::OpOutcome;
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use store::client::{Client as Store, RetryPolicy};
 
-use crate::common::per_run::PerRun;
-use crate::common::progress::Progress;
+use crate::common::per_run::PerRunWorkload;
+use crate::common::progress::SuccessTracker;
 use crate::common::timing;
-use crate::common::values::{self, Content};
+use crate::common::values::{self, ValueContent};
 use crate::store::kv::{self, KeyTracker, value_id};
 
 host::settings! {
     /// Whether each operation has its own key or uses a shared one.
-    pub enum Keys { Own = "own", Shared = "shared" }
+    pub enum KeySharing { PerOperation = "own", Shared = "shared" }
 
     /// The parameters of `kv_write`.
-    pub struct Params {
+    pub struct KvWriteParams {
         /// The number of concurrent clients. Each runs one operation at a time.
         clients: u64 = "10", "1..10000";
         /// The total number of operations across all clients.
@@ -42,11 +42,11 @@ host::settings! {
         /// With 0, all values have size `value`.
         value_max: Size = "0B", "0B..16MB";
         /// Whether every operation has its own key, or all clients share `key_space` keys.
-        keys: Keys = "own";
+        keys: KeySharing = "own";
         /// The number of keys when `keys` is `shared`.
         key_space: u64 = "100", "1..1000000000";
         /// The pause after each operation.
-        think: Span = "0ns", "0ns..1h";
+        think: DurationRange = "0ns", "0ns..1h";
         /// Whether `think` is measured from the request instead of the response. A client then
         /// keeps a steady rate while latency is below `think`. It does not catch up after a delay.
         paced: bool = "off";
@@ -66,13 +66,13 @@ host::settings! {
         repeats: bool = "on";
         /// The content of values: random bytes, or a short repeating pattern mixed with some random
         /// bytes.
-        content: Content = "random", "random|pattern";
+        content: ValueContent = "random", "random|pattern";
         /// The percentage of random bytes in a pattern. This determines how well values compress.
         random_share: Ratio = "0%", "0%..100%";
     }
 }
 
-impl Params {
+impl KvWriteParams {
     fn retry_policy(&self) -> RetryPolicy {
         let once = !self.repeats;
         RetryPolicy { once, ..kv::retry_policy(self.attempt, self.backoff) }
@@ -82,90 +82,93 @@ impl Params {
 pub const ABOUT: &str = "Clients put values into the store, one at a time, and read them back after the final power \
      loss.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
-    let sizes = values::sizes(params.value, params.value_max)?;
-    if params.random_share.0 > 0 && params.content == Content::Random {
+pub fn make_workload(params: KvWriteParams) -> Result<impl Workload, String> {
+    let sizes = values::value_size_range(params.value, params.value_max)?;
+    if params.random_share.0 > 0 && params.content == ValueContent::Random {
         return Err(
             "`random_share` has no effect with `content = \"random\"`; remove it or set `content \
              = \"pattern\"`"
                 .into(),
         );
     }
-    Ok(PerRun { clients: params.clients, start: move || load(&params, sizes) })
+    Ok(PerRunWorkload {
+        client_count: params.clients,
+        new_load: move || new_write_load(&params, sizes),
+    })
 }
 
-fn load(params: &Params, sizes: (u64, u64)) -> KvLoad {
-    let pool = values::pool(params.content, params.random_share);
-    KvLoad {
+fn new_write_load(params: &KvWriteParams, value_size_range: (u64, u64)) -> KvWriteLoad {
+    let value_pool = values::value_pool(params.content, params.random_share);
+    KvWriteLoad {
         params: params.clone(),
-        sizes,
-        pool,
-        tracker: KeyTracker::default(),
-        progress: Progress::default(),
+        value_size_range,
+        value_pool,
+        key_tracker: KeyTracker::default(),
+        successes: SuccessTracker::default(),
     }
 }
 
 /// One sampled put operation.
-struct Put {
-    op: u64,
+struct SampledPut {
+    op_number: u64,
     key: String,
     value: Bytes,
     pause: Duration,
 }
 
 /// The per-run state of the workload.
-struct KvLoad {
-    params: Params,
-    sizes: (u64, u64),
+struct KvWriteLoad {
+    params: KvWriteParams,
+    value_size_range: (u64, u64),
     /// The pool from which values are sliced.
-    pool: Bytes,
-    tracker: KeyTracker,
-    progress: Progress,
+    value_pool: Bytes,
+    key_tracker: KeyTracker,
+    successes: SuccessTracker,
 }
 
-impl KvLoad {
+impl KvWriteLoad {
     /// Samples an operation for the client called `name`.
-    fn sample(&self, name: &str, op: u64, rng: &mut Rng) -> Put {
-        let value = kv::sample_value(&self.pool, self.sizes, rng);
+    fn sample_put(&self, name: &str, op: u64, rng: &mut Rng) -> SampledPut {
+        let value = kv::sample_value(&self.value_pool, self.value_size_range, rng);
         let shared = rng.below(self.params.key_space);
         let key = match self.params.keys {
-            Keys::Own => format!("{name}-{op}"),
-            Keys::Shared => format!("k{shared}"),
+            KeySharing::PerOperation => format!("{name}-{op}"),
+            KeySharing::Shared => format!("k{shared}"),
         };
-        Put { op, key, value, pause: timing::sample_span(self.params.think, rng) }
+        SampledPut { op_number: op, key, value, pause: timing::sample_span(self.params.think, rng) }
     }
 
-    async fn put(&self, client: &Client, store: &mut Store, put: &Put) {
-        let id = value_id(client.number, put.op);
-        self.tracker.record_key(client.number, &put.key);
-        self.tracker.record_value(id, &put.value);
-        client.invoked(put.op, "put", &put.key, id);
+    async fn execute_put(&self, client: &Client, store: &mut Store, put: &SampledPut) {
+        let id = value_id(client.number, put.op_number);
+        self.key_tracker.record_key(client.number, &put.key);
+        self.key_tracker.record_value(id, &put.value);
+        client.record_invocation(put.op_number, "put", &put.key, id);
         let within = self.params.within;
-        let outcome = store.put(put.key.as_bytes(), put.op, put.value.clone(), within).await;
-        let (end, version) = kv::op_end(&outcome);
-        self.progress.note(end == OpEnd::Ok);
-        client.returned(put.op, end, version, id);
+        let outcome = store.put(put.key.as_bytes(), put.op_number, put.value.clone(), within).await;
+        let (end, version) = kv::op_end_and_version(&outcome);
+        self.successes.record_outcome(end == OpOutcome::Ok);
+        client.record_return(put.op_number, end, version, id);
     }
 }
 
-impl Load for KvLoad {
+impl WorkloadRun for KvWriteLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            self.progress.start(&client);
+            self.successes.record_client_start(&client);
             let host = client.host.clone();
-            let mut store = kv::connect(&client, self.params.retry_policy());
+            let mut store = kv::new_store_client(&client, self.params.retry_policy());
             if self.params.connects_first {
                 store.connect(self.params.within).await;
             }
             timing::stagger_start(&client, self.params.stagger).await;
-            let ops = kv::ops(client.index, self.params.clients, self.params.count);
+            let ops = kv::client_op_numbers(client.index, self.params.clients, self.params.count);
             for op in ops {
-                let put = self.sample(host.name(), op, &mut host.rng("load", op));
+                let put = self.sample_put(host.name(), op, &mut host.rng("load", op));
                 let started = self.params.paced.then(|| host.now());
                 // An operation that the plan skips still pauses, so later operations keep roughly
                 // their timing.
                 if !client.skips(op) {
-                    self.put(&client, &mut store, &put).await;
+                    self.execute_put(&client, &mut store, &put).await;
                 }
                 match started {
                     Some(started) => host.clock().sleep_until(started + put.pause).await,
@@ -176,7 +179,7 @@ impl Load for KvLoad {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.tracker.read_back(&client, self.read_back_timeout()).await })
+        Box::pin(async move { self.key_tracker.read_back(&client, self.read_back_timeout()).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -184,7 +187,9 @@ impl Load for KvLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        self.progress.is_stuck().then(|| "no operation of `kv_write` succeeded".to_string())
+        self.successes
+            .is_stuck_without_faults()
+            .then(|| "no operation of `kv_write` succeeded".to_string())
     }
 }
 
@@ -194,33 +199,38 @@ mod tests {
     use seed::registry::{Params as Written, workload};
     use std::collections::BTreeSet;
 
-    fn with(settings: &[(&str, &str)]) -> KvLoad {
-        let mut params = Params::default();
+    fn load_with_settings(settings: &[(&str, &str)]) -> KvWriteLoad {
+        let mut params = KvWriteParams::default();
         for (key, text) in settings {
             host::settings::Settings::set(&mut params, key, text).expect("the setting is valid");
         }
-        load(&params, values::sizes(params.value, params.value_max).expect("the sizes are valid"))
+        new_write_load(
+            &params,
+            values::value_size_range(params.value, params.value_max).expect("the sizes are valid"),
+        )
     }
 
-    fn sample(load: &KvLoad, op: u64) -> Put {
-        load.sample("c3", op, &mut Rng::from_key([op as u8; 32]))
+    fn sample_seeded_put(load: &KvWriteLoad, op: u64) -> SampledPut {
+        load.sample_put("c3", op, &mut Rng::from_key([op as u8; 32]))
     }
 
     #[test]
     fn value_size_and_key_follow_the_parameters() {
-        let fixed = sample(&with(&[("value", "16MB")]), 7);
+        let fixed = sample_seeded_put(&load_with_settings(&[("value", "16MB")]), 7);
         assert_eq!((fixed.key.as_str(), fixed.value.len()), ("c3-7", 16_000_000));
-        let varied = with(&[("value", "1KB"), ("value_max", "2MB"), ("keys", "shared")]);
-        let sizes: BTreeSet<usize> = (0..20).map(|op| sample(&varied, op).value.len()).collect();
+        let varied =
+            load_with_settings(&[("value", "1KB"), ("value_max", "2MB"), ("keys", "shared")]);
+        let sizes: BTreeSet<usize> =
+            (0..20).map(|op| sample_seeded_put(&varied, op).value.len()).collect();
         assert!(sizes.len() > 10 && sizes.iter().all(|s| (1_000..=2_000_000).contains(s)));
-        assert!(sample(&varied, 1).key.starts_with('k'));
+        assert!(sample_seeded_put(&varied, 1).key.starts_with('k'));
     }
 
     #[test]
     fn content_affects_only_the_bytes() {
-        let noise = sample(&with(&[("value", "10KB")]), 7);
+        let noise = sample_seeded_put(&load_with_settings(&[("value", "10KB")]), 7);
         let settings = [("value", "10KB"), ("content", "pattern"), ("random_share", "1%")];
-        let pattern = sample(&with(&settings), 7);
+        let pattern = sample_seeded_put(&load_with_settings(&settings), 7);
         assert_eq!((noise.key, noise.pause), (pattern.key, pattern.pause));
         assert_eq!(noise.value.len(), pattern.value.len());
         let letters = |value: &Bytes| value.iter().filter(|b| b.is_ascii_uppercase()).count();
@@ -233,7 +243,7 @@ mod tests {
             ("value".to_string(), "2MB".to_string()),
             ("value_max".to_string(), "1MB".to_string()),
         ]);
-        let word = workload("kv_write", ABOUT, make);
+        let word = workload("kv_write", ABOUT, make_workload);
         let (key, why) = word.make(&written).err().expect("the parameters are rejected");
         assert_eq!(key, "");
         assert!(why.contains("value_max is smaller"), "{why}");

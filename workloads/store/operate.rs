@@ -11,37 +11,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::settings::Setting;
-use host::unit::show;
-use host::{DigestWriter, Event, Weight};
-use seed::event::OpEnd;
-use seed::workload::{Client, ClientFuture, HostParam, Load, Workload};
-use store::client::{Client as Store, Membership, Outcome, Target};
+use host::unit::show_duration;
+use host::{DigestWriter, Event, EventWeight};
+use seed::event::OpOutcome;
+use seed::workload::{Client, ClientFuture, HostNameSetting, Workload, WorkloadRun};
+use store::client::{Client as Store, Membership, Outcome, TargetMembership};
 
-use crate::common::per_run::PerRun;
-use crate::store::admin::AdminRequests;
+use crate::common::per_run::PerRunWorkload;
+use crate::store::admin::AdminRequestTracker;
 use crate::store::kv;
 
 host::settings! {
     /// An operator's action.
-    pub enum Act {
+    pub enum OperatorAction {
         Add = "add",
         AddLearner = "add_learner",
         Remove = "remove",
         Replace = "replace",
-        Transfer = "transfer"
+        TransferLeadership = "transfer"
     }
 
     /// The parameters of `operate`.
-    pub struct Params {
+    pub struct OperateParams {
         /// When the operator acts, measured from the start of the load phase.
         at: Duration = "1s", "0ns..24h";
         /// The action: add `member` as a voter or as a learner, remove it, replace it, or transfer
         /// leadership to it.
-        act: Act = "transfer";
+        act: OperatorAction = "transfer";
         /// The member that the action applies to.
-        member: HostParam = "n1";
+        member: HostNameSetting = "n1";
         /// The new member that replaces `member`, with `act = "replace"`.
-        by: HostParam = "";
+        by: HostNameSetting = "";
         /// Whether a new voter has to catch up as a learner first.
         catch_up: bool = "on";
         /// The timeout of each of the operator's requests, including retries.
@@ -51,9 +51,9 @@ host::settings! {
 
 /// The timeline event that reports the outcome of an action.
 #[derive(Debug)]
-struct Operated(String);
+struct OperatorActionEvent(String);
 
-impl Event for Operated {
+impl Event for OperatorActionEvent {
     fn source(&self) -> &'static str {
         "client"
     }
@@ -70,81 +70,88 @@ impl Event for Operated {
         facts.word(&self.0);
     }
 
-    fn weight(&self) -> Weight {
-        Weight::Story
+    fn weight(&self) -> EventWeight {
+        EventWeight::Story
     }
 }
 
 pub const ABOUT: &str = "An operator adds, removes or replaces a named member of the store at a set time, or \
      transfers leadership to it.";
 
-pub fn make(params: Params) -> Result<impl Workload, String> {
-    match (params.act == Act::Replace, params.by.0) {
+pub fn make_workload(params: OperateParams) -> Result<impl Workload, String> {
+    match (params.act == OperatorAction::Replace, params.by.0) {
         (true, 0) => {
             Err("`replace` needs `by`; set it to the member that replaces `member`".to_string())
         }
         (false, 1..) => Err("`by` is only valid with `act = \"replace\"`".to_string()),
         _ => {
-            let start =
-                move || Operator { params: params.clone(), requests: AdminRequests::default() };
-            Ok(PerRun { clients: 1, start })
+            let new_load = move || OperateLoad {
+                params: params.clone(),
+                requests: AdminRequestTracker::default(),
+            };
+            Ok(PerRunWorkload { client_count: 1, new_load })
         }
     }
 }
 
 /// The per-run state of the workload.
-struct Operator {
-    params: Params,
-    requests: AdminRequests,
+struct OperateLoad {
+    params: OperateParams,
+    requests: AdminRequestTracker,
 }
 
-impl Params {
+impl OperateParams {
     /// Describes the action with the scenario's keywords, such as `replace n1 by n4`.
-    fn describe(&self) -> String {
+    fn describe_action(&self) -> String {
         let by = if self.by.0 == 0 { String::new() } else { format!(" by {}", self.by.show()) };
         format!("{} {}{by}", self.act.show(), self.member.show())
     }
 
     /// Returns the membership that results from applying the action.
-    fn target(&self, Membership { mut voters, mut learners, .. }: Membership) -> Target {
+    fn target_membership(
+        &self,
+        Membership { mut voters, mut learners, .. }: Membership,
+    ) -> TargetMembership {
         let member = self.member.0;
         let by = self.by.0;
         voters.retain(|id| *id != member && *id != by);
         learners.retain(|id| *id != member && *id != by);
         match self.act {
-            Act::Add => voters.push(member),
-            Act::AddLearner => learners.push(member),
-            Act::Replace => voters.push(by),
-            Act::Remove | Act::Transfer => {}
+            OperatorAction::Add => voters.push(member),
+            OperatorAction::AddLearner => learners.push(member),
+            OperatorAction::Replace => voters.push(by),
+            OperatorAction::Remove | OperatorAction::TransferLeadership => {}
         }
         voters.sort_unstable();
         learners.sort_unstable();
-        Target { voters, learners, catch_up: self.catch_up, since: None }
+        TargetMembership { voters, learners, catch_up: self.catch_up, since: None }
     }
 
     /// Whether the action applies to the current membership. `member` must be in the cluster unless
     /// it is being added, and its replacement must not be a voter yet.
     fn is_applicable(&self, current: &Membership) -> bool {
         let belongs = current.voters.iter().chain(&current.learners).any(|id| *id == self.member.0);
-        (belongs || matches!(self.act, Act::Add | Act::AddLearner))
+        (belongs || matches!(self.act, OperatorAction::Add | OperatorAction::AddLearner))
             && !current.voters.contains(&self.by.0)
     }
 
     /// Whether the member already has the role that the action would give it.
     fn is_redundant(&self, current: &Membership) -> bool {
         match self.act {
-            Act::Add => current.voters.contains(&self.member.0),
-            Act::AddLearner => current.learners.contains(&self.member.0),
-            Act::Remove | Act::Replace | Act::Transfer => false,
+            OperatorAction::Add => current.voters.contains(&self.member.0),
+            OperatorAction::AddLearner => current.learners.contains(&self.member.0),
+            OperatorAction::Remove
+            | OperatorAction::Replace
+            | OperatorAction::TransferLeadership => false,
         }
     }
 
-    async fn act(&self, client: &Client, store: &mut Store) -> Outcome {
-        if self.act == Act::Transfer {
-            client.invoked(0, "transfer", &format!("n{}", self.member.0), 0);
-            return store.transfer(self.member.0, self.within).await;
+    async fn perform_action(&self, client: &Client, store: &mut Store) -> Outcome {
+        if self.act == OperatorAction::TransferLeadership {
+            client.record_invocation(0, "transfer", &format!("n{}", self.member.0), 0);
+            return store.transfer_leadership(self.member.0, self.within).await;
         }
-        client.invoked(0, "change", "members", 0);
+        client.record_invocation(0, "change", "members", 0);
         match store.members(self.within).await {
             Ok(now) if !self.is_applicable(&now) => {
                 Outcome::Fail("members are not as the act takes them to be")
@@ -152,31 +159,36 @@ impl Params {
             Ok(now) if self.is_redundant(&now) => {
                 Outcome::Fail("the member already has that role; see `cluster.config.voters`")
             }
-            Ok(now) => store.change(self.target(now), self.within).await,
+            Ok(now) => store.change_membership(self.target_membership(now), self.within).await,
             Err(why) => Outcome::Fail(why),
         }
     }
 }
 
-impl Load for Operator {
+impl WorkloadRun for OperateLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             if client.skips(0) {
                 return;
             }
             client.host.clock().sleep(self.params.at).await;
-            self.requests.issued(&client);
-            let outcome =
-                self.params.act(&client, &mut kv::connect(&client, Default::default())).await;
-            self.requests.ended(&outcome);
+            self.requests.record_issued(&client);
+            let outcome = self
+                .params
+                .perform_action(&client, &mut kv::new_store_client(&client, Default::default()))
+                .await;
+            self.requests.record_outcome(&outcome);
             let (end, version, summary) = match outcome {
-                Outcome::Ok { version } => (OpEnd::Ok, version, "done"),
-                Outcome::Unknown => (OpEnd::Unknown, 0, "no answer in time"),
-                Outcome::Fail(why) => (OpEnd::Fail, 0, why),
-                Outcome::Mismatch { .. } => (OpEnd::Fail, 0, "refused"),
+                Outcome::Ok { version } => (OpOutcome::Ok, version, "done"),
+                Outcome::Unknown => (OpOutcome::Unknown, 0, "no answer in time"),
+                Outcome::Fail(why) => (OpOutcome::Fail, 0, why),
+                Outcome::Mismatch { .. } => (OpOutcome::Fail, 0, "refused"),
             };
-            client.host.emit(Operated(format!("operator: {}, {summary}", self.params.describe())));
-            client.returned(0, end, version, 0);
+            client.host.emit(OperatorActionEvent(format!(
+                "operator: {}, {summary}",
+                self.params.describe_action()
+            )));
+            client.record_return(0, end, version, 0);
         })
     }
 
@@ -185,9 +197,10 @@ impl Load for Operator {
     }
 
     fn untested(&self) -> Option<String> {
-        let not_issued = || format!("the load ended before `at` ({})", show(self.params.at));
-        let why = self.requests.untested(not_issued)?;
-        Some(format!("`operate` ({}) never took effect: {why}", self.params.describe()))
+        let not_issued =
+            || format!("the load ended before `at` ({})", show_duration(self.params.at));
+        let why = self.requests.untested_reason(not_issued)?;
+        Some(format!("`operate` ({}) never took effect: {why}", self.params.describe_action()))
     }
 }
 
@@ -198,16 +211,20 @@ mod tests {
     #[test]
     fn action_changes_only_the_named_members() {
         let after = |act, member, by| {
-            let params =
-                Params { act, member: HostParam(member), by: HostParam(by), ..Params::default() };
+            let params = OperateParams {
+                act,
+                member: HostNameSetting(member),
+                by: HostNameSetting(by),
+                ..OperateParams::default()
+            };
             let now =
                 Membership { voters: vec![1, 2, 3], learners: vec![4], ..Membership::default() };
-            let Target { voters, learners, .. } = params.target(now);
+            let TargetMembership { voters, learners, .. } = params.target_membership(now);
             (voters, learners)
         };
-        assert_eq!(after(Act::Add, 4, 0), (vec![1, 2, 3, 4], vec![]));
-        assert_eq!(after(Act::AddLearner, 5, 0), (vec![1, 2, 3], vec![4, 5]));
-        assert_eq!(after(Act::Remove, 2, 0), (vec![1, 3], vec![4]));
-        assert_eq!(after(Act::Replace, 1, 5), (vec![2, 3, 5], vec![4]));
+        assert_eq!(after(OperatorAction::Add, 4, 0), (vec![1, 2, 3, 4], vec![]));
+        assert_eq!(after(OperatorAction::AddLearner, 5, 0), (vec![1, 2, 3], vec![4, 5]));
+        assert_eq!(after(OperatorAction::Remove, 2, 0), (vec![1, 3], vec![4]));
+        assert_eq!(after(OperatorAction::Replace, 1, 5), (vec![2, 3, 5], vec![4]));
     }
 }

@@ -4,16 +4,16 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::{Addr, Class, Host, Members, Mono, OpenMode, Style};
-use seed::doc::{Doc, Problem};
+use host::{Addr, DeliveryMode, Host, IoClass, Members, Mono, OpenMode};
+use seed::doc::{Problem, TomlDoc};
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::Plan;
 use seed::registry::{NoParams, Registry, node, workload};
 use seed::run::{Options, leak, run};
 use seed::scenario::Scenario;
-use seed::workload::{Client, ClientFuture, Load, RetryHints, Workload};
+use seed::workload::{Client, ClientFuture, RetryHints, Workload, WorkloadRun};
 
-pub const CLASS: Class = Class("toy");
+pub const TOY_CLASS: IoClass = IoClass("toy");
 
 pub fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
@@ -32,28 +32,28 @@ pub type HintSample = (u64, u64, RetryHints);
 /// hints every 10 ms.
 #[derive(Clone)]
 struct IdleWorkload {
-    clients: u64,
+    client_count: u64,
     samples: Option<Recorder<HintSample>>,
 }
 
 impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
-        self.clients
+        self.client_count
     }
-    fn start(&self) -> Arc<dyn Load> {
+    fn start(&self) -> Arc<dyn WorkloadRun> {
         Arc::new(self.clone())
     }
 }
 
-impl Load for IdleWorkload {
+impl WorkloadRun for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            client.invoked(0, "nothing", "k", 0);
-            client.returned(0, seed::event::OpEnd::Ok, 1, 0);
+            client.record_invocation(0, "nothing", "k", 0);
+            client.record_return(0, seed::event::OpOutcome::Ok, 1, 0);
             let Some(samples) = &self.samples else { return std::future::pending().await };
             let clock = client.host.clock();
             for n in 0.. {
-                samples.lock().unwrap().push((client.number, n * 10, client.urges()));
+                samples.lock().unwrap().push((client.number, n * 10, client.use_retry_hints()));
                 clock.sleep(ms(10)).await;
             }
         })
@@ -64,11 +64,11 @@ impl Load for IdleWorkload {
 }
 
 thread_local! {
-    pub static URGED: Recorder<HintSample> = Recorder::default();
+    pub static HINT_SAMPLES: Recorder<HintSample> = Recorder::default();
 }
 
 /// Returns a registry with the node `run`, both test workloads and all faults.
-pub fn registry<F, R>(run: R) -> &'static Registry
+pub fn registry_with_node<F, R>(run: R) -> &'static Registry
 where
     F: Future<Output = std::io::Result<()>> + Send + 'static,
     R: Fn(Host, Members) -> F + Clone + Send + Sync + 'static,
@@ -78,10 +78,10 @@ where
         nodes: vec![node("toy", "Under test.", &[], &[], |_| Ok(()), run)],
         workloads: vec![
             workload("waits", "Never ends.", |_: NoParams| {
-                Ok(IdleWorkload { clients: 1, samples: None })
+                Ok(IdleWorkload { client_count: 1, samples: None })
             }),
             workload("watches", "Never ends.", |_: NoParams| {
-                Ok(IdleWorkload { clients: 4, samples: Some(URGED.with(Arc::clone)) })
+                Ok(IdleWorkload { client_count: 4, samples: Some(HINT_SAMPLES.with(Arc::clone)) })
             }),
         ],
         faults: faults::words(),
@@ -98,53 +98,67 @@ where
 {
     let recorder = S::default();
     let node_recorder = recorder.clone();
-    (registry(move |host, _| run(host, node_recorder.clone())), recorder)
+    (registry_with_node(move |host, _| run(host, node_recorder.clone())), recorder)
 }
 
 /// A small scenario: its duration keys as TOML, host count, workload kind and profile overrides.
 #[derive(Clone, Copy)]
 pub struct TestScenario<'a> {
-    pub times: &'a str,
-    pub hosts: u64,
-    pub workload: &'a str,
-    pub constants: &'a [(&'a str, &'a str)],
+    pub durations_toml: &'a str,
+    pub host_count: u64,
+    pub workload_kind: &'a str,
+    pub profile_overrides: &'a [(&'a str, &'a str)],
 }
 
 pub const SAMPLING_SCENARIO: TestScenario<'_> = TestScenario {
-    times: "duration = \"1s\"\nsettle = \"300ms\"",
-    hosts: 3,
-    workload: "watches",
-    constants: &[],
+    durations_toml: "duration = \"1s\"\nsettle = \"300ms\"",
+    host_count: 3,
+    workload_kind: "watches",
+    profile_overrides: &[],
 };
 pub const IDLE_SCENARIO: TestScenario<'_> = TestScenario {
-    times: "duration = \"1s\"\nsettle = \"200ms\"",
-    workload: "waits",
+    durations_toml: "duration = \"1s\"\nsettle = \"200ms\"",
+    workload_kind: "waits",
     ..SAMPLING_SCENARIO
 };
 
 impl TestScenario<'_> {
-    pub fn read(&self, registry: &Registry, faults: &str) -> Result<Arc<Scenario>, Vec<Problem>> {
-        let TestScenario { times, hosts, workload: load, constants } = self;
+    pub fn try_build(
+        &self,
+        registry: &Registry,
+        faults: &str,
+    ) -> Result<Arc<Scenario>, Vec<Problem>> {
+        let TestScenario {
+            durations_toml: times,
+            host_count: hosts,
+            workload_kind: load,
+            profile_overrides,
+        } = self;
         let text = format!(
             "title = \"t\"\nprofile = \"p\"\n{times}\n[cluster]\nnode = \"toy\"\nhosts = {hosts}\n\
              [[workload]]\nkind = \"{load}\"\n{faults}"
         );
-        let mut doc = Doc::parse("toy.toml", &text, "").unwrap();
+        let mut doc = TomlDoc::parse("toy.toml", &text, "").unwrap();
         let machine = include_str!("../../../sim/profiles/ssd_lan.toml");
-        doc.merge(Doc::parse("ssd_lan.toml", machine, "profile").unwrap());
-        for (name, value) in *constants {
+        doc.merge(TomlDoc::parse("ssd_lan.toml", machine, "profile").unwrap());
+        for (name, value) in *profile_overrides {
             doc.set(&format!("profile.{name}.value"), value);
         }
         Scenario::read("toy", &doc, registry).map(Arc::new)
     }
 
-    pub fn scenario(&self, registry: &Registry, faults: &str) -> Arc<Scenario> {
-        self.read(registry, faults).unwrap_or_else(|p| panic!("{p:?}"))
+    pub fn build(&self, registry: &Registry, faults: &str) -> Arc<Scenario> {
+        self.try_build(registry, faults).unwrap_or_else(|p| panic!("{p:?}"))
     }
 
     /// Runs the node under `faults` and asserts that the run passes.
-    pub fn outcome(&self, registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-        run_expecting_pass(&self.scenario(registry, faults), registry, &Options::seed(seed))
+    pub fn run_expecting_pass(
+        &self,
+        registry: &'static Registry,
+        faults: &str,
+        seed: u64,
+    ) -> Outcome {
+        run_expecting_pass(&self.build(registry, faults), registry, &Options::seed(seed))
     }
 }
 
@@ -158,8 +172,8 @@ pub fn run_expecting_pass(
     outcome
 }
 
-pub fn outcome(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-    SAMPLING_SCENARIO.outcome(registry, faults, seed)
+pub fn run_sampling_scenario(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
+    SAMPLING_SCENARIO.run_expecting_pass(registry, faults, seed)
 }
 
 /// Replays a run from its saved plan, which must have at least `min_entries` entries.
@@ -169,18 +183,18 @@ pub fn replay_saved_plan(
     (original, seed): (&Outcome, u64),
     min_entries: usize,
 ) -> Outcome {
-    let text = original.plan().artifact();
+    let text = original.plan().to_toml();
     let plan = Plan::parse("kept.toml", &text, registry, 3).unwrap_or_else(|p| panic!("{p:?}"));
     assert!(plan.exact.len() >= min_entries, "{text}");
     run(scenario, registry, &Options { plan: Some(plan), ..Options::seed(seed) }).unwrap()
 }
 
-pub fn effects(outcome: &Outcome, kind: &str) -> u64 {
+pub fn effect_count(outcome: &Outcome, kind: &str) -> u64 {
     outcome.faults.iter().find(|f| f.kind == kind).map_or(0, |f| f.effects)
 }
 
 /// Returns the TOML of one `[[fault]]`. `rest` has the form `KEY=VALUE KEY=VALUE`.
-pub fn fault(kind: &str, rest: &str) -> String {
+pub fn fault_toml(kind: &str, rest: &str) -> String {
     let line = |word: &str| {
         let (key, value) = word.split_once('=').expect("a key and a value");
         let quote = if value.starts_with('{') { "" } else { "\"" };
@@ -192,21 +206,21 @@ pub fn fault(kind: &str, rest: &str) -> String {
 
 /// Returns one `[[fault]]` per line of `lines`, each of the form `KIND KEY=VALUE ...`. `common`
 /// supplies defaults for keys that a line omits.
-pub fn faults(common: &str, lines: &str) -> String {
+pub fn faults_toml(common: &str, lines: &str) -> String {
     let one = |line: &str| {
         let (kind, rest) = line.split_once(' ').unwrap_or((line, ""));
         let is_omitted = |word: &&str| !rest.contains(&word[..=word.find('=').expect("a key")]);
         let others: Vec<&str> = common.split_whitespace().filter(is_omitted).collect();
-        fault(kind, &format!("{rest} {}", others.join(" ")))
+        fault_toml(kind, &format!("{rest} {}", others.join(" ")))
     };
     lines.trim().lines().map(one).collect()
 }
 
 /// One iteration of `echo_and_fsync` on n1: (start time, round-trip time to n2, append and fsync
 /// time), in microseconds.
-pub type Timing = (u64, u64, u64);
+pub type IterationTiming = (u64, u64, u64);
 
-pub async fn echo_and_fsync(host: Host, timings: Recorder<Timing>) -> std::io::Result<()> {
+pub async fn echo_and_fsync(host: Host, timings: Recorder<IterationTiming>) -> std::io::Result<()> {
     let net = host.net();
     let clock = host.clock();
     if host.name() == "n2" {
@@ -214,23 +228,23 @@ pub async fn echo_and_fsync(host: Host, timings: Recorder<Timing>) -> std::io::R
         loop {
             let (mut tx, mut rx) = listener.accept().await?.split();
             while let Ok(Some(frame)) = rx.recv().await {
-                tx.send(CLASS, frame).await?;
+                tx.send(TOY_CLASS, frame).await?;
             }
         }
     }
     if host.name() == "n1" {
         clock.sleep(ms(20)).await;
-        let conn = net.dial(&Addr("n2:1".into()), ms(5_000), Style::Stream).await?;
+        let conn = net.dial(&Addr("n2:1".into()), ms(5_000), DeliveryMode::Stream).await?;
         let (mut tx, mut rx) = conn.split();
         let file = host.disk().open("data", OpenMode::Fresh).await?;
         let started = clock.now();
         loop {
             let start = clock.now();
-            tx.send(CLASS, vec![0; 100].into()).await?;
+            tx.send(TOY_CLASS, vec![0; 100].into()).await?;
             rx.recv().await?;
             let answered = clock.now();
-            file.append(CLASS, vec![0; 100].into()).await?;
-            file.sync(CLASS).await?;
+            file.append(TOY_CLASS, vec![0; 100].into()).await?;
+            file.sync(TOY_CLASS).await?;
             let took = |a: Mono, b: Mono| b.since(a).as_micros() as u64;
             let timing = (took(started, start), took(start, answered), took(answered, clock.now()));
             timings.lock().unwrap().push(timing);
@@ -252,7 +266,7 @@ pub async fn tolerant_node(host: Host, members: Members) -> std::io::Result<()> 
             let (mut tx, mut rx) = conn.split();
             drop(server.thread("serve").spawn("answer", async move {
                 while let Ok(Some(frame)) = rx.recv().await {
-                    let _ = tx.send(CLASS, frame).await;
+                    let _ = tx.send(TOY_CLASS, frame).await;
                 }
             }));
         }
@@ -265,8 +279,8 @@ pub async fn tolerant_node(host: Host, members: Members) -> std::io::Result<()> 
             clock.sleep(ms(3)).await;
             let file = disk.open("data", OpenMode::CreateIfMissing).await.unwrap();
             let stamp = [clock.wall().0.to_le_bytes(), clock.now().0.to_le_bytes()].concat();
-            if file.append(CLASS, stamp.into()).await.is_ok() {
-                let _ = file.sync(CLASS).await;
+            if file.append(TOY_CLASS, stamp.into()).await.is_ok() {
+                let _ = file.sync(TOY_CLASS).await;
             }
             drop(disk.open("new", OpenMode::Fresh).await.unwrap());
             disk.rename("new", "old").await.unwrap();
@@ -275,10 +289,12 @@ pub async fn tolerant_node(host: Host, members: Members) -> std::io::Result<()> 
                 continue;
             }
             let at = Addr(format!("{peer}:1"));
-            let Ok(conn) = client.net().dial(&at, ms(50), Style::Stream).await else { continue };
+            let Ok(conn) = client.net().dial(&at, ms(50), DeliveryMode::Stream).await else {
+                continue;
+            };
             let (mut tx, mut rx) = conn.split();
-            let _ = tx.send(CLASS, vec![0; 64].into()).await;
-            let _ = clock.within(ms(50), rx.recv()).await;
+            let _ = tx.send(TOY_CLASS, vec![0; 64].into()).await;
+            let _ = clock.timeout(ms(50), rx.recv()).await;
         }
     }));
     host.stopping().await;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::{Addr, Chunks, Class, Host, Members, Receiver, Sender, Style};
+use host::{Addr, Chunks, DeliveryMode, Host, IoClass, Members, Receiver, Sender};
 use seed::outcome::Outcome;
 use seed::registry::Registry;
 
@@ -15,84 +15,104 @@ use crate::bench::{self, IDLE_SCENARIO, TestScenario, ms};
 /// A received message. Times are in microseconds on the hosts' clocks, which these faults do not
 /// affect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Received {
-    pub at: u64,
-    pub sent: u64,
+pub struct ReceivedMessage {
+    pub received_us: u64,
+    pub sent_us: u64,
     pub from: u64,
     pub to: u64,
-    /// The index of the connection among those that the sender opened. `accepted` is its index at
+    /// The index of the connection among those that the sender opened. `receiver_connection` is its index at
     /// the receiver.
-    pub connection: u64,
-    pub accepted: u64,
-    pub number: u64,
-    pub intact: bool,
+    pub sender_connection: u64,
+    pub receiver_connection: u64,
+    pub sequence: u64,
+    pub is_intact: bool,
 }
 
-impl Received {
+impl ReceivedMessage {
     /// The time in transit, in microseconds. Saturates at zero, because the clocks differ slightly.
-    pub fn latency(&self) -> u64 {
-        self.at.saturating_sub(self.sent)
+    pub fn latency_us(&self) -> u64 {
+        self.received_us.saturating_sub(self.sent_us)
     }
 }
 
-pub type ReceiveLog = Arc<Mutex<Vec<Received>>>;
+pub type ReceiveLog = Arc<Mutex<Vec<ReceivedMessage>>>;
 
 /// The maximum latency without faults (us): the profile's 5 ms plus clock skew.
-pub const MAX_NORMAL_LATENCY: u64 = 5_500;
+pub const MAX_NORMAL_LATENCY_US: u64 = 5_500;
 
 /// The traffic pattern between hosts.
 #[derive(Clone, Copy)]
-pub struct Traffic {
-    pub style: Style,
+pub struct TrafficPattern {
+    pub transport: DeliveryMode,
     /// The number of messages after which the sender closes the connection and opens another.
-    pub frames: u64,
-    pub every: Duration,
+    pub messages_per_connection: u64,
+    pub send_interval: Duration,
     /// Whether the receiver echoes each message, which makes the sender close the connection.
-    pub responds: bool,
+    pub receiver_echoes: bool,
 }
 
-pub const STREAM: Traffic = Traffic {
-    style: Style::Stream,
-    frames: u64::MAX,
-    every: Duration::from_millis(2),
-    responds: false,
+pub const STREAM_TRAFFIC: TrafficPattern = TrafficPattern {
+    transport: DeliveryMode::Stream,
+    messages_per_connection: u64::MAX,
+    send_interval: Duration::from_millis(2),
+    receiver_echoes: false,
 };
-pub const REQUEST_RESPONSE: Traffic =
-    Traffic { every: Duration::from_millis(20), responds: true, ..STREAM };
-pub const SHORT: Traffic = Traffic { frames: 10, ..STREAM };
-pub const DATAGRAM: Traffic = Traffic { style: Style::Datagram, ..STREAM };
+pub const ECHO_TRAFFIC: TrafficPattern = TrafficPattern {
+    send_interval: Duration::from_millis(20),
+    receiver_echoes: true,
+    ..STREAM_TRAFFIC
+};
+pub const RECONNECTING_TRAFFIC: TrafficPattern =
+    TrafficPattern { messages_per_connection: 10, ..STREAM_TRAFFIC };
+pub const DATAGRAM_TRAFFIC: TrafficPattern =
+    TrafficPattern { transport: DeliveryMode::Datagram, ..STREAM_TRAFFIC };
 
 /// The state of one node, booted at the start of the run. Each clock starts at a whole second
-/// (`origin`), so the time since the start of the run can be computed.
+/// (`clock_origin_ns`), so the time since the start of the run can be computed.
 #[derive(Clone)]
-struct Chatter {
+struct TrafficNode {
     host: Host,
-    me: u64,
-    traffic: Traffic,
-    origin: u64,
-    log: ReceiveLog,
+    node_id: u64,
+    traffic: TrafficPattern,
+    clock_origin_ns: u64,
+    received: ReceiveLog,
 }
 
-impl Chatter {
-    fn micros(&self) -> u64 {
-        (self.host.clock().now().0 - self.origin) / 1_000
+impl TrafficNode {
+    fn elapsed_us(&self) -> u64 {
+        (self.host.clock().now().0 - self.clock_origin_ns) / 1_000
     }
 
     /// Records every message received on a connection.
-    async fn receive_loop(self, from: u64, accepted: u64, mut rx: Receiver, mut tx: Sender) {
+    async fn receive_loop(
+        self,
+        from: u64,
+        receiver_connection: u64,
+        mut rx: Receiver,
+        mut tx: Sender,
+    ) {
         while let Ok(Some(frame)) = rx.recv().await {
             let bytes = frame.to_bytes();
             let n = |at: usize| u64::from_le_bytes(bytes[8 * at..8 * at + 8].try_into().unwrap());
-            let intact = bytes[..32] == bytes[32..];
-            let connection = n(0);
-            let number = n(1);
-            let sent = n(2);
-            let at = self.micros();
-            let to = self.me;
-            let message = Received { at, sent, from, to, connection, accepted, number, intact };
-            self.log.lock().unwrap().push(message);
-            if self.traffic.responds {
-                let _ = tx.send(Class("even"), frame).await;
+            let is_intact = bytes[..32] == bytes[32..];
+            let sender_connection = n(0);
+            let sequence = n(1);
+            let sent_us = n(2);
+            let received_us = self.elapsed_us();
+            let to = self.node_id;
+            let message = ReceivedMessage {
+                received_us,
+                sent_us,
+                from,
+                to,
+                sender_connection,
+                receiver_connection,
+                sequence,
+                is_intact,
+            };
+            self.received.lock().unwrap().push(message);
+            if self.traffic.receiver_echoes {
+                let _ = tx.send(IoClass("even"), frame).await;
             }
         }
     }
@@ -103,19 +123,19 @@ impl Chatter {
         for connection in 0.. {
             clock.sleep(ms(1)).await;
             let at = Addr(format!("{peer}:1"));
-            let dial = self.host.net().dial(&at, ms(20), self.traffic.style).await;
+            let dial = self.host.net().dial(&at, ms(20), self.traffic.transport).await;
             let Ok(conn) = dial else { continue };
             let (mut tx, mut rx) = conn.split();
-            for number in 0..self.traffic.frames {
-                let numbers = [connection, number, self.micros(), 0];
+            for number in 0..self.traffic.messages_per_connection {
+                let numbers = [connection, number, self.elapsed_us(), 0];
                 let mut frame: Vec<u8> = numbers.iter().flat_map(|n| n.to_le_bytes()).collect();
                 frame.extend_from_within(..);
-                let class = Class(if number % 2 == 0 { "even" } else { "odd" });
+                let class = IoClass(if number % 2 == 0 { "even" } else { "odd" });
                 if tx.send(class, Chunks::from(frame)).await.is_err() {
                     break;
                 }
                 // Reconnect after a response or when the connection closes.
-                if clock.within(self.traffic.every, rx.recv()).await.is_some() {
+                if clock.timeout(self.traffic.send_interval, rx.recv()).await.is_some() {
                     break;
                 }
             }
@@ -126,12 +146,13 @@ impl Chatter {
 async fn run_node(
     host: Host,
     members: Members,
-    traffic: Traffic,
-    log: ReceiveLog,
+    traffic: TrafficPattern,
+    received: ReceiveLog,
 ) -> std::io::Result<()> {
     let now = host.clock().now().0;
-    let origin = now - now % 1_000_000_000;
-    let chatter = Chatter { host: host.clone(), me: members.me, traffic, origin, log };
+    let clock_origin_ns = now - now % 1_000_000_000;
+    let chatter =
+        TrafficNode { host: host.clone(), node_id: members.me, traffic, clock_origin_ns, received };
     let listener = host.net().listen(&Addr(format!("{}:1", host.name()))).await?;
     for member in members.all.iter().filter(|m| m.id != members.me) {
         drop(host.thread("talk").spawn("talk", chatter.clone().send_loop(member.name.clone())));
@@ -147,48 +168,51 @@ async fn run_node(
     Ok(())
 }
 
-pub fn registry(traffic: Traffic) -> (&'static Registry, ReceiveLog) {
+pub fn traffic_registry(traffic: TrafficPattern) -> (&'static Registry, ReceiveLog) {
     let log = ReceiveLog::default();
     let node_log = log.clone();
     let run = move |host, members| run_node(host, members, traffic, node_log.clone());
-    (bench::registry(run), log)
+    (bench::registry_with_node(run), log)
 }
 
 /// Runs the node under `faults`, asserts that the run passes, and returns the received messages and
 /// the outcome.
 pub fn run_traffic(
-    traffic: Traffic,
-    hosts: u64,
+    traffic: TrafficPattern,
+    host_count: u64,
     faults: &str,
     seed: u64,
-) -> (Vec<Received>, Outcome) {
-    let (registry, log) = registry(traffic);
-    let outcome = TestScenario { hosts, ..IDLE_SCENARIO }.outcome(registry, faults, seed);
+) -> (Vec<ReceivedMessage>, Outcome) {
+    let (registry, log) = traffic_registry(traffic);
+    let outcome =
+        TestScenario { host_count, ..IDLE_SCENARIO }.run_expecting_pass(registry, faults, seed);
     let log = std::mem::take(&mut *log.lock().unwrap());
     (log, outcome)
 }
 
-pub fn effects(outcome: &Outcome) -> u64 {
+pub fn total_effects(outcome: &Outcome) -> u64 {
     outcome.faults.iter().map(|f| f.effects).sum()
 }
 
 /// A fault on n1 from 100 ms to 400 ms of the load.
-pub fn fault(kind: &str, rest: &str) -> String {
-    bench::fault(kind, &format!("on=n1 when=100ms lasts=300ms {rest}"))
+pub fn n1_fault_toml(kind: &str, rest: &str) -> String {
+    bench::fault_toml(kind, &format!("on=n1 when=100ms lasts=300ms {rest}"))
 }
 
 /// Returns the 300 ms interval (us) from the start of the run's first fault.
-pub fn span(outcome: &Outcome) -> (u64, u64) {
+pub fn fault_window_us(outcome: &Outcome) -> (u64, u64) {
     let begin = outcome.fired[0].at / 1_000;
     // Trim both ends to allow for clock skew.
     (begin + 500, begin + 299_500)
 }
 
 /// Groups the received copies of each message by (from, to, connection, number).
-pub fn copies(log: &[Received]) -> BTreeMap<(u64, u64, u64, u64), Vec<Received>> {
-    let mut out = BTreeMap::<_, Vec<Received>>::new();
+pub fn copies_by_message(
+    log: &[ReceivedMessage],
+) -> BTreeMap<(u64, u64, u64, u64), Vec<ReceivedMessage>> {
+    let mut out = BTreeMap::<_, Vec<ReceivedMessage>>::new();
     for message in log {
-        out.entry((message.from, message.to, message.connection, message.number))
+        out.entry((message.from, message.to, message.sender_connection, message.sequence))
             .or_default()
             .push(*message);
     }
@@ -196,17 +220,19 @@ pub fn copies(log: &[Received]) -> BTreeMap<(u64, u64, u64, u64), Vec<Received>>
 }
 
 /// Returns the longest time (us) between consecutive arrivals from `from` at `to`.
-pub fn longest_gap(log: &[Received], from: u64, to: u64) -> u64 {
-    let at: Vec<u64> = log.iter().filter(|h| (h.from, h.to) == (from, to)).map(|h| h.at).collect();
+pub fn longest_arrival_gap_us(log: &[ReceivedMessage], from: u64, to: u64) -> u64 {
+    let at: Vec<u64> =
+        log.iter().filter(|h| (h.from, h.to) == (from, to)).map(|h| h.received_us).collect();
     at.windows(2).map(|w| w[1] - w[0]).max().unwrap_or(u64::MAX)
 }
 
-pub fn sent_in(
-    log: &[Received],
+pub fn sent_in_window(
+    log: &[ReceivedMessage],
     (from, to): (u64, u64),
     span: (u64, u64),
-) -> impl Iterator<Item = &Received> {
-    let here =
-        move |h: &&Received| (h.from, h.to) == (from, to) && span.0 < h.sent && h.sent < span.1;
+) -> impl Iterator<Item = &ReceivedMessage> {
+    let here = move |h: &&ReceivedMessage| {
+        (h.from, h.to) == (from, to) && span.0 < h.sent_us && h.sent_us < span.1
+    };
     log.iter().filter(here)
 }

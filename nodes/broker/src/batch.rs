@@ -26,30 +26,30 @@ use bytes::{Bytes, BytesMut};
 use host::Chunks;
 
 pub use codec::Codec;
-pub(crate) use records::{Builder, decode};
+pub(crate) use records::{BatchBuilder, decode_records};
 #[cfg(test)]
-pub(crate) use records::{Record, encode, with_checksum};
-pub(crate) use walk::first_since;
+pub(crate) use records::{Record, encode_batch, with_checksum};
+pub(crate) use walk::find_record_by_timestamp;
 
-use crate::config::Own;
+use crate::config::BrokerSettings;
 
 /// The length of a batch header in bytes. The first record follows it.
 pub(crate) const HEADER_LEN: usize = 61;
 /// The position after the length field. The batch length counts the bytes from here on.
-const LENGTH_END: usize = 12;
+const LENGTH_FIELD_END: usize = 12;
 /// The length of the stamp: base offset, batch length and leader epoch. A broker never changes
 /// later bytes.
 pub(crate) const STAMP_LEN: usize = 16;
 /// The position of the first byte that the checksum covers.
 const CRC_DATA_START: usize = 21;
 
-const TRANSACTIONAL: i16 = 0x10;
-const CONTROL: i16 = 0x20;
-const LOG_APPEND_TIME: i16 = 0x08;
+const ATTR_TRANSACTIONAL: i16 = 0x10;
+const ATTR_CONTROL: i16 = 0x20;
+const ATTR_LOG_APPEND_TIME: i16 = 0x08;
 
 /// The parsed header of a record batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
+pub(crate) struct BatchHeader {
     /// The offset of the first record.
     pub(crate) base_offset: i64,
     /// The epoch of the leader that assigned the offsets.
@@ -65,40 +65,40 @@ pub(crate) struct Header {
     /// The largest record timestamp, in ms since the Unix epoch.
     pub(crate) max_timestamp: i64,
     /// The id of the idempotent producer, or -1 if the producer is not idempotent.
-    pub(crate) producer: i64,
+    pub(crate) producer_id: i64,
     /// The epoch of the idempotent producer.
     pub(crate) producer_epoch: i16,
     /// The sequence number of the first record.
-    pub(crate) sequence: i32,
+    pub(crate) base_sequence: i32,
     /// The number of records.
-    pub(crate) count: i32,
+    pub(crate) record_count: i32,
 }
 
 /// A record batch with a valid header and checksum. Clones share the bytes.
 #[derive(Clone)]
-pub(crate) struct Batch {
-    header: Header,
-    layout: Layout,
+pub(crate) struct RecordBatch {
+    header: BatchHeader,
+    layout: BatchLayout,
 }
 
 /// The layout of a batch's bytes in memory.
 #[derive(Clone)]
-enum Layout {
+enum BatchLayout {
     /// One contiguous slice.
     Contiguous(Bytes),
     /// Two slices: the 16-byte stamp that a broker wrote, and the remaining bytes from the
     /// producer.
-    Stamped(Bytes, Bytes),
+    SplitAtStamp(Bytes, Bytes),
 }
 
 /// The source of the bytes, which determines how strictly they are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum BatchOrigin {
     /// A client. Exactly one batch is allowed, and its records are parsed and counted.
     Producer,
     /// Another broker, or this broker's disk. Any number of batches is allowed, and only headers
     /// and checksums are checked. A truncated last batch is ignored.
-    Peer,
+    BrokerOrDisk,
 }
 
 /// The limit on a batch's decompressed size, in bytes. It equals the largest zstd window allowed.
@@ -108,46 +108,49 @@ const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
 /// Size limits for requests and record batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Limits {
+pub(crate) struct SizeLimits {
     /// The maximum size of a batch on the wire, compressed or not, in bytes.
-    pub(crate) batch: usize,
+    pub(crate) batch_max: usize,
     /// The maximum decompressed size of a batch's records, in bytes.
-    pub(crate) decompressed: usize,
+    pub(crate) decompressed_max: usize,
     /// The maximum number of bytes that a codec may buffer without taking the large-buffer lock.
-    pub(crate) buffered: usize,
+    pub(crate) buffered_max: usize,
     /// The maximum size of a request, in bytes.
-    pub(crate) request: usize,
+    pub(crate) request_max: usize,
 }
 
-impl Limits {
+impl SizeLimits {
     /// Derives the limits from the settings `message_max` and `request_max`.
-    pub(crate) fn new(message_max: u64, request_max: u64) -> Limits {
+    pub(crate) fn new(message_max: u64, request_max: u64) -> SizeLimits {
         let bytes = |size: u64| usize::try_from(size).unwrap_or(usize::MAX);
-        let batch = bytes(message_max);
-        Limits {
-            batch,
-            decompressed: batch.max(MAX_DECOMPRESSED_BYTES),
-            buffered: batch.max(MAX_BUFFERED_BYTES),
+        let batch_max = bytes(message_max);
+        SizeLimits {
+            batch_max,
+            decompressed_max: batch_max.max(MAX_DECOMPRESSED_BYTES),
+            buffered_max: batch_max.max(MAX_BUFFERED_BYTES),
             // An oversized batch must still be read, so that it can be rejected as too large.
-            request: bytes(request_max).max(batch.saturating_mul(2)),
+            request_max: bytes(request_max).max(batch_max.saturating_mul(2)),
         }
     }
 
     /// Derives the limits from the broker's settings.
-    pub(crate) fn of(own: &Own) -> Limits {
-        Limits::new(own.message_max.0, own.request_max.0)
+    pub(crate) fn from_settings(own: &BrokerSettings) -> SizeLimits {
+        SizeLimits::new(own.message_max.0, own.request_max.0)
     }
 
     /// Returns the error message for the producer of a rejected batch that is `bytes` long.
-    pub(crate) fn explain(&self, error: BatchError, bytes: u64) -> String {
+    pub(crate) fn rejection_message(&self, error: BatchError, bytes: u64) -> String {
         match error {
-            BatchError::TooLarge if bytes > self.batch as u64 => {
-                format!("a batch of {bytes} bytes; this broker takes {} (message_max)", self.batch)
+            BatchError::TooLarge if bytes > self.batch_max as u64 => {
+                format!(
+                    "a batch of {bytes} bytes; this broker takes {} (message_max)",
+                    self.batch_max
+                )
             }
             BatchError::TooLarge => {
                 format!(
                     "a batch unpacks to more than this broker allows, {} bytes",
-                    self.decompressed
+                    self.decompressed_max
                 )
             }
             other => other.to_string(),
@@ -157,7 +160,7 @@ impl Limits {
     /// Returns the limit on a connection's in-flight request bytes, above which no further request
     /// is read. It allows two maximum-size batches or many small ones.
     pub(crate) fn max_in_flight_bytes(&self) -> u64 {
-        (self.batch as u64).saturating_mul(2).max(1 << 20)
+        (self.batch_max as u64).saturating_mul(2).max(1 << 20)
     }
 }
 
@@ -208,10 +211,10 @@ impl fmt::Display for BatchError {
     }
 }
 
-impl Header {
+impl BatchHeader {
     /// Parses the first 61 bytes of a batch without validating them.
-    fn parse(bytes: &[u8; HEADER_LEN]) -> Header {
-        Header {
+    fn parse(bytes: &[u8; HEADER_LEN]) -> BatchHeader {
+        BatchHeader {
             base_offset: i64::from_be_bytes(array_at(bytes, 0)),
             leader_epoch: i32::from_be_bytes(array_at(bytes, 12)),
             crc: u32::from_be_bytes(array_at(bytes, 17)),
@@ -219,10 +222,10 @@ impl Header {
             last_offset_delta: i32::from_be_bytes(array_at(bytes, 23)),
             base_timestamp: i64::from_be_bytes(array_at(bytes, 27)),
             max_timestamp: i64::from_be_bytes(array_at(bytes, 35)),
-            producer: i64::from_be_bytes(array_at(bytes, 43)),
+            producer_id: i64::from_be_bytes(array_at(bytes, 43)),
             producer_epoch: i16::from_be_bytes(array_at(bytes, 51)),
-            sequence: i32::from_be_bytes(array_at(bytes, 53)),
-            count: i32::from_be_bytes(array_at(bytes, 57)),
+            base_sequence: i32::from_be_bytes(array_at(bytes, 53)),
+            record_count: i32::from_be_bytes(array_at(bytes, 57)),
         }
     }
 
@@ -239,32 +242,32 @@ pub(crate) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     out
 }
 
-impl fmt::Debug for Batch {
+impl fmt::Debug for RecordBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} of {} bytes", self.header, self.len())
     }
 }
 
-impl PartialEq for Batch {
-    fn eq(&self, other: &Batch) -> bool {
-        self.header == other.header && self.chunks() == other.chunks()
+impl PartialEq for RecordBatch {
+    fn eq(&self, other: &RecordBatch) -> bool {
+        self.header == other.header && self.to_chunks() == other.to_chunks()
     }
 }
 
-impl Layout {
+impl BatchLayout {
     /// Returns the bytes after the 16-byte stamp.
-    fn after_stamp(&self) -> Bytes {
+    fn bytes_after_stamp(&self) -> Bytes {
         match self {
-            Layout::Contiguous(whole) => whole.slice(STAMP_LEN..),
-            Layout::Stamped(_, rest) => rest.clone(),
+            BatchLayout::Contiguous(whole) => whole.slice(STAMP_LEN..),
+            BatchLayout::SplitAtStamp(_, rest) => rest.clone(),
         }
     }
 
     fn header_bytes(&self) -> [u8; HEADER_LEN] {
         let mut head = [0; HEADER_LEN];
         match self {
-            Layout::Contiguous(whole) => head.copy_from_slice(&whole[..HEADER_LEN]),
-            Layout::Stamped(stamp, rest) => {
+            BatchLayout::Contiguous(whole) => head.copy_from_slice(&whole[..HEADER_LEN]),
+            BatchLayout::SplitAtStamp(stamp, rest) => {
                 head[..STAMP_LEN].copy_from_slice(stamp);
                 head[STAMP_LEN..].copy_from_slice(&rest[..HEADER_LEN - STAMP_LEN]);
             }
@@ -275,22 +278,22 @@ impl Layout {
     /// Returns the bytes that the checksum covers.
     fn crc_data(&self) -> &[u8] {
         match self {
-            Layout::Contiguous(whole) => &whole[CRC_DATA_START..],
-            Layout::Stamped(_, rest) => &rest[CRC_DATA_START - STAMP_LEN..],
+            BatchLayout::Contiguous(whole) => &whole[CRC_DATA_START..],
+            BatchLayout::SplitAtStamp(_, rest) => &rest[CRC_DATA_START - STAMP_LEN..],
         }
     }
 
     fn len(&self) -> usize {
         match self {
-            Layout::Contiguous(whole) => whole.len(),
-            Layout::Stamped(_, rest) => STAMP_LEN + rest.len(),
+            BatchLayout::Contiguous(whole) => whole.len(),
+            BatchLayout::SplitAtStamp(_, rest) => STAMP_LEN + rest.len(),
         }
     }
 }
 
-impl Batch {
+impl RecordBatch {
     /// The parsed header.
-    pub(crate) fn header(&self) -> &Header {
+    pub(crate) fn header(&self) -> &BatchHeader {
         &self.header
     }
 
@@ -300,12 +303,12 @@ impl Batch {
     }
 
     /// The offset of the first record.
-    pub(crate) fn first(&self) -> i64 {
+    pub(crate) fn first_offset(&self) -> i64 {
         self.header.base_offset
     }
 
     /// The offset of the last record.
-    pub(crate) fn last(&self) -> i64 {
+    pub(crate) fn last_offset(&self) -> i64 {
         self.header.base_offset + i64::from(self.header.last_offset_delta)
     }
 
@@ -316,25 +319,28 @@ impl Batch {
 
     /// Returns this batch with the given base offset and leader epoch. The offset of the last
     /// record must not overflow.
-    pub(crate) fn stamped(&self, base_offset: i64, epoch: i32) -> Batch {
+    pub(crate) fn with_offset_and_epoch(&self, base_offset: i64, epoch: i32) -> RecordBatch {
         if self.header.base_offset == base_offset && self.header.leader_epoch == epoch {
             return self.clone();
         }
         let mut stamp = [0; STAMP_LEN];
         stamp[..8].copy_from_slice(&base_offset.to_be_bytes());
-        let length = (self.layout.len() - LENGTH_END) as i32;
-        stamp[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
-        stamp[LENGTH_END..].copy_from_slice(&epoch.to_be_bytes());
-        let header = Header { base_offset, leader_epoch: epoch, ..self.header.clone() };
-        let layout = Layout::Stamped(Bytes::copy_from_slice(&stamp), self.layout.after_stamp());
-        Batch { header, layout }
+        let length = (self.layout.len() - LENGTH_FIELD_END) as i32;
+        stamp[8..LENGTH_FIELD_END].copy_from_slice(&length.to_be_bytes());
+        stamp[LENGTH_FIELD_END..].copy_from_slice(&epoch.to_be_bytes());
+        let header = BatchHeader { base_offset, leader_epoch: epoch, ..self.header.clone() };
+        let layout = BatchLayout::SplitAtStamp(
+            Bytes::copy_from_slice(&stamp),
+            self.layout.bytes_after_stamp(),
+        );
+        RecordBatch { header, layout }
     }
 
     /// Returns the encoded batch. The producer's bytes are shared, not copied.
-    pub(crate) fn chunks(&self) -> Chunks {
+    pub(crate) fn to_chunks(&self) -> Chunks {
         match &self.layout {
-            Layout::Contiguous(whole) => whole.clone().into(),
-            Layout::Stamped(stamp, rest) => {
+            BatchLayout::Contiguous(whole) => whole.clone().into(),
+            BatchLayout::SplitAtStamp(stamp, rest) => {
                 let mut out = Chunks::from(stamp.clone());
                 out.push(rest.clone());
                 out
@@ -343,31 +349,31 @@ impl Batch {
     }
 
     /// Returns the records without decompressing them.
-    fn payload(&self) -> Bytes {
-        self.layout.after_stamp().slice(HEADER_LEN - STAMP_LEN..)
+    fn records_bytes(&self) -> Bytes {
+        self.layout.bytes_after_stamp().slice(HEADER_LEN - STAMP_LEN..)
     }
 
     /// Prepares the batch to outlive its message, in which its partition takes `partition_bytes` of
     /// `message_bytes`. A shared batch keeps the whole message in memory, so it is copied if most
     /// of the message belongs to other partitions.
-    pub(crate) fn into_retained(self, partition_bytes: u64, message_bytes: u64) -> Batch {
-        if 2 * partition_bytes < message_bytes { self.detached() } else { self }
+    pub(crate) fn into_retained(self, partition_bytes: u64, message_bytes: u64) -> RecordBatch {
+        if 2 * partition_bytes < message_bytes { self.deep_copy() } else { self }
     }
 
     /// Returns a copy of the batch in its own allocation.
-    pub(crate) fn detached(&self) -> Batch {
+    pub(crate) fn deep_copy(&self) -> RecordBatch {
         let mut whole = BytesMut::with_capacity(self.layout.len());
-        for chunk in self.chunks().parts() {
+        for chunk in self.to_chunks().parts() {
             whole.extend_from_slice(chunk);
         }
-        Batch { header: self.header.clone(), layout: Layout::Contiguous(whole.freeze()) }
+        RecordBatch { header: self.header.clone(), layout: BatchLayout::Contiguous(whole.freeze()) }
     }
 }
 
 /// Returns the total length of the batch at the start of `bytes`, or `None` if the length field is
 /// incomplete.
-fn length(bytes: &[u8], max_len: usize) -> Result<Option<usize>, BatchError> {
-    if bytes.len() < LENGTH_END {
+fn peek_batch_len(bytes: &[u8], max_len: usize) -> Result<Option<usize>, BatchError> {
+    if bytes.len() < LENGTH_FIELD_END {
         return Ok(None);
     }
     let length = usize::try_from(i32::from_be_bytes(array_at(bytes, 8)))
@@ -377,13 +383,13 @@ fn length(bytes: &[u8], max_len: usize) -> Result<Option<usize>, BatchError> {
     if let Some(&magic) = bytes.get(STAMP_LEN) {
         check_magic(magic)?;
     }
-    if length < HEADER_LEN - LENGTH_END {
+    if length < HEADER_LEN - LENGTH_FIELD_END {
         return Err(BatchError::Corrupt("a batch is shorter than its header"));
     }
-    if length > max_len.saturating_sub(LENGTH_END) {
+    if length > max_len.saturating_sub(LENGTH_FIELD_END) {
         return Err(BatchError::TooLarge);
     }
-    Ok(Some(LENGTH_END + length))
+    Ok(Some(LENGTH_FIELD_END + length))
 }
 
 fn check_magic(magic: u8) -> Result<(), BatchError> {
@@ -395,23 +401,26 @@ fn check_magic(magic: u8) -> Result<(), BatchError> {
 }
 
 /// Validates the header and checksum, and returns the batch.
-fn validate(layout: Layout) -> Result<Batch, BatchError> {
+fn validate_batch(layout: BatchLayout) -> Result<RecordBatch, BatchError> {
     let head = layout.header_bytes();
     check_magic(head[STAMP_LEN])?;
-    let header = Header::parse(&head);
+    let header = BatchHeader::parse(&head);
     if crc32c::crc32c(layout.crc_data()) != header.crc {
         return Err(BatchError::Corrupt("a batch's checksum is wrong"));
     }
     check_count_and_offsets(&header)?;
-    Ok(Batch { header, layout })
+    Ok(RecordBatch { header, layout })
 }
 
 /// Parses the batch at the start of `bytes` and validates its length, header and checksum. Returns
 /// `None` if it is truncated.
-pub(crate) fn next(bytes: &Bytes, max_len: usize) -> Result<Option<Batch>, BatchError> {
-    match length(bytes, max_len)? {
+pub(crate) fn parse_first_batch(
+    bytes: &Bytes,
+    max_len: usize,
+) -> Result<Option<RecordBatch>, BatchError> {
+    match peek_batch_len(bytes, max_len)? {
         Some(length) if length <= bytes.len() => {
-            validate(Layout::Contiguous(bytes.slice(..length))).map(Some)
+            validate_batch(BatchLayout::Contiguous(bytes.slice(..length))).map(Some)
         }
         _ => Ok(None),
     }
@@ -419,8 +428,8 @@ pub(crate) fn next(bytes: &Bytes, max_len: usize) -> Result<Option<Batch>, Batch
 
 /// Validates the record count and offset range. A stored batch may have fewer records than offsets,
 /// so equality is required only of producers.
-fn check_count_and_offsets(header: &Header) -> Result<(), BatchError> {
-    if header.last_offset_delta < 0 || header.count < 0 {
+fn check_count_and_offsets(header: &BatchHeader) -> Result<(), BatchError> {
+    if header.last_offset_delta < 0 || header.record_count < 0 {
         return Err(BatchError::Corrupt(
             "a batch has a negative record count or last offset delta",
         ));
@@ -433,20 +442,20 @@ fn check_count_and_offsets(header: &Header) -> Result<(), BatchError> {
 }
 
 /// Parses `bytes` into batches without copying.
-pub(crate) fn batches(
+pub(crate) fn parse_batches(
     bytes: impl Into<Chunks>,
-    origin: Origin,
-    limits: &Limits,
-) -> Result<Vec<Batch>, BatchError> {
+    origin: BatchOrigin,
+    limits: &SizeLimits,
+) -> Result<Vec<RecordBatch>, BatchError> {
     let bytes = bytes.into();
-    if origin == Origin::Producer {
+    if origin == BatchOrigin::Producer {
         return parse_producer_batch(bytes.to_bytes(), limits).map(|batch| vec![batch]);
     }
     let mut out = Vec::new();
     let mut parts = bytes.parts().cloned().collect::<VecDeque<_>>();
     // No size limit applies, because a stored batch may predate the current limit.
     while let Some(layout) = pop_batch(&mut parts)? {
-        out.push(validate(layout)?);
+        out.push(validate_batch(layout)?);
     }
     Ok(out)
 }
@@ -454,15 +463,15 @@ pub(crate) fn batches(
 /// Removes the next batch from the front of `parts`. Returns `None` if there is none or it is
 /// truncated. Brokers send a batch as one slice or as two (the stamp and the rest). Any other
 /// layout is concatenated first.
-fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<Layout>, BatchError> {
+fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<BatchLayout>, BatchError> {
     while let Some(front) = parts.front_mut() {
-        let length = length(front, usize::MAX)?;
+        let length = peek_batch_len(front, usize::MAX)?;
         if let Some(length) = length.filter(|length| *length <= front.len()) {
             let whole = front.split_to(length);
             if front.is_empty() {
                 parts.pop_front();
             }
-            return Ok(Some(Layout::Contiguous(whole)));
+            return Ok(Some(BatchLayout::Contiguous(whole)));
         }
         if parts.len() == 1 {
             return Ok(None);
@@ -475,7 +484,7 @@ fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<Layout>, BatchError> 
             if parts[0].is_empty() {
                 parts.pop_front();
             }
-            return Ok(Some(Layout::Stamped(stamp, taken)));
+            return Ok(Some(BatchLayout::SplitAtStamp(stamp, taken)));
         }
         let mut joined = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
         parts.drain(..).for_each(|part| joined.extend_from_slice(&part));
@@ -484,33 +493,33 @@ fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<Layout>, BatchError> 
     Ok(None)
 }
 
-fn parse_producer_batch(bytes: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
-    let Some(batch) = next(&bytes, limits.batch)? else {
+fn parse_producer_batch(bytes: Bytes, limits: &SizeLimits) -> Result<RecordBatch, BatchError> {
+    let Some(batch) = parse_first_batch(&bytes, limits.batch_max)? else {
         return Err(BatchError::Corrupt("a batch is cut off"));
     };
     if batch.len() != bytes.len() as u64 {
         return Err(BatchError::InvalidRecord("a request has several batches for a partition"));
     }
     let header = &batch.header;
-    if header.attributes & CONTROL != 0 {
+    if header.attributes & ATTR_CONTROL != 0 {
         return Err(BatchError::InvalidRecord("a producer must not send a control batch"));
     }
-    if header.attributes & TRANSACTIONAL != 0 {
+    if header.attributes & ATTR_TRANSACTIONAL != 0 {
         return Err(BatchError::Transactional);
     }
-    if header.attributes & LOG_APPEND_TIME != 0 {
+    if header.attributes & ATTR_LOG_APPEND_TIME != 0 {
         return Err(BatchError::InvalidTimestamp);
     }
-    if header.count < 1 || header.last_offset_delta != header.count - 1 {
+    if header.record_count < 1 || header.last_offset_delta != header.record_count - 1 {
         return Err(BatchError::InvalidRecord(
             "a batch's record count does not match its offset range",
         ));
     }
-    if header.producer >= 0 && (header.producer_epoch < 0 || header.sequence < 0) {
+    if header.producer_id >= 0 && (header.producer_epoch < 0 || header.base_sequence < 0) {
         return Err(BatchError::InvalidRecord(
             "an idempotent batch has no producer epoch or sequence number",
         ));
     }
-    walk::walk(&batch, limits, |_| {})?;
+    walk::walk_records(&batch, limits, |_| {})?;
     Ok(batch)
 }

@@ -11,18 +11,18 @@
 use std::hint::black_box;
 
 use bytes::Bytes;
-use host::{Calibration, Host, Job, Wall};
+use host::{BenchmarkFn, Calibration, Host, Wall};
 use tokio::sync::oneshot;
 
-use crate::batch::{Builder, Codec};
+use crate::batch::{BatchBuilder, Codec};
 use crate::hot_log;
 use crate::place::PartitionId;
 
-/// The length of `typical_line`, in bytes.
-const LINE_BYTES: u64 = 124;
+/// The length of `format_typical_line`, in bytes.
+const LOG_LINE_BYTES: u64 = 124;
 
 /// The size of a record's value, as in the benchmark of the report `chronik_releases`.
-const RECORD_BYTES: u64 = 256;
+const RECORD_VALUE_BYTES: u64 = 256;
 /// Batch sizes to compress, from typical producer batches up to the usual maximum.
 const COMPRESSION_SIZES: &[u64] = &[1_024, 16_384, 131_072, 1_048_576];
 
@@ -34,51 +34,58 @@ pub const CALIBRATIONS: &[Calibration] = &[
         unit: "task",
         unit_bytes: 0,
         sizes: &[0],
-        prepare: task_spawn,
+        prepare: task_spawn_job,
     },
     Calibration {
         kind: "log_line",
         about: "Formatting log lines on the hot path, by bytes of text.",
         unit: "line",
-        unit_bytes: LINE_BYTES,
-        sizes: &[LINE_BYTES, 4 * LINE_BYTES, 12 * LINE_BYTES, 48 * LINE_BYTES],
-        prepare: log_line,
+        unit_bytes: LOG_LINE_BYTES,
+        sizes: &[LOG_LINE_BYTES, 4 * LOG_LINE_BYTES, 12 * LOG_LINE_BYTES, 48 * LOG_LINE_BYTES],
+        prepare: log_line_job,
     },
     Calibration {
         kind: "record_encode",
         about: "Building a batch of 256-byte records, including its checksum, by bytes of values.",
         unit: "record",
-        unit_bytes: RECORD_BYTES,
-        sizes: &[RECORD_BYTES, 16 * RECORD_BYTES, 64 * RECORD_BYTES, 1_024 * RECORD_BYTES],
-        prepare: record_encode,
+        unit_bytes: RECORD_VALUE_BYTES,
+        sizes: &[
+            RECORD_VALUE_BYTES,
+            16 * RECORD_VALUE_BYTES,
+            64 * RECORD_VALUE_BYTES,
+            1_024 * RECORD_VALUE_BYTES,
+        ],
+        prepare: record_encode_job,
     },
-    compression(
+    compression_benchmark(
         "gzip_compress",
         "Compressing JSON events with gzip at its default level.",
-        |_, bytes| compression_job(Codec::Gzip, text(bytes)),
+        |_, bytes| compression_job(Codec::Gzip, generate_json_events(bytes)),
     ),
-    compression(
+    compression_benchmark(
         "snappy_compress",
         "Compressing JSON events with Snappy, in xerial framing.",
-        |_, bytes| compression_job(Codec::Snappy, text(bytes)),
+        |_, bytes| compression_job(Codec::Snappy, generate_json_events(bytes)),
     ),
-    compression("lz4_compress", "Compressing JSON events in the LZ4 frame format.", |_, bytes| {
-        compression_job(Codec::Lz4, text(bytes))
-    }),
-    compression(
+    compression_benchmark(
+        "lz4_compress",
+        "Compressing JSON events in the LZ4 frame format.",
+        |_, bytes| compression_job(Codec::Lz4, generate_json_events(bytes)),
+    ),
+    compression_benchmark(
         "lz4_compress_noise",
         "Compressing incompressible bytes in the LZ4 frame format.",
-        |_, bytes| compression_job(Codec::Lz4, noise(bytes)),
+        |_, bytes| compression_job(Codec::Lz4, incompressible_bytes(bytes)),
     ),
-    compression(
+    compression_benchmark(
         "zstd_compress",
         "Compressing JSON events with zstd at its default level.",
-        |_, bytes| compression_job(Codec::Zstd, text(bytes)),
+        |_, bytes| compression_job(Codec::Zstd, generate_json_events(bytes)),
     ),
-    compression(
+    compression_benchmark(
         "zstd_compress_noise",
         "Compressing incompressible bytes with zstd at its default level.",
-        |_, bytes| compression_job(Codec::Zstd, noise(bytes)),
+        |_, bytes| compression_job(Codec::Zstd, incompressible_bytes(bytes)),
     ),
     Calibration {
         kind: "crc32c",
@@ -86,27 +93,27 @@ pub const CALIBRATIONS: &[Calibration] = &[
         unit: "byte",
         unit_bytes: 1,
         sizes: &[256, 4_096, 65_536, 1_048_576],
-        prepare: crc32c,
+        prepare: crc32c_job,
     },
 ];
 
 /// Defines a compression benchmark, sized by input bytes.
-const fn compression(
+const fn compression_benchmark(
     kind: &'static str,
     about: &'static str,
-    prepare: fn(&Host, u64) -> Job,
+    prepare: fn(&Host, u64) -> BenchmarkFn,
 ) -> Calibration {
     Calibration { kind, about, unit: "byte", unit_bytes: 1, sizes: COMPRESSION_SIZES, prepare }
 }
 
-fn sync_job(mut iteration: impl FnMut() -> u64 + Send + 'static) -> Job {
+fn synchronous_job(mut iteration: impl FnMut() -> u64 + Send + 'static) -> BenchmarkFn {
     Box::new(move |times| {
         let sum = (0..times).fold(0_u64, |sum, _| sum.wrapping_add(iteration()));
         Box::pin(std::future::ready(sum))
     })
 }
 
-fn task_spawn(host: &Host, _: u64) -> Job {
+fn task_spawn_job(host: &Host, _: u64) -> BenchmarkFn {
     let thread = host.thread("calibrate");
     Box::new(move |times| {
         let thread = thread.clone();
@@ -126,32 +133,32 @@ fn task_spawn(host: &Host, _: u64) -> Job {
 }
 
 /// Formats a log line of typical length.
-fn typical_line(out: &mut String, place: &PartitionId) {
+fn format_typical_line(out: &mut String, place: &PartitionId) {
     let at = Wall(1_767_225_600_123_456_789);
-    hot_log::format_line(out, at, 4, place, (1_234_567, 256));
+    hot_log::format_log_line(out, at, 4, place, (1_234_567, 256));
 }
 
-fn log_line(_: &Host, bytes: u64) -> Job {
-    let lines = bytes / LINE_BYTES;
+fn log_line_job(_: &Host, bytes: u64) -> BenchmarkFn {
+    let lines = bytes / LOG_LINE_BYTES;
     let place = PartitionId::new("bench-test", 1);
     let mut text = String::new();
-    sync_job(move || {
+    synchronous_job(move || {
         let mut written = 0;
         for _ in 0..lines {
             text.clear();
-            typical_line(&mut text, black_box(&place));
+            format_typical_line(&mut text, black_box(&place));
             written += black_box(text.len()) as u64;
         }
         written
     })
 }
 
-fn record_encode(_: &Host, bytes: u64) -> Job {
-    let count = bytes / RECORD_BYTES;
-    let content = noise(RECORD_BYTES);
-    sync_job(move || {
-        let capacity = count as usize * Builder::max_record_len(0, content.len());
-        let mut batch = Builder::new(Codec::None, capacity);
+fn record_encode_job(_: &Host, bytes: u64) -> BenchmarkFn {
+    let count = bytes / RECORD_VALUE_BYTES;
+    let content = incompressible_bytes(RECORD_VALUE_BYTES);
+    synchronous_job(move || {
+        let capacity = count as usize * BatchBuilder::max_record_len(0, content.len());
+        let mut batch = BatchBuilder::new(Codec::None, capacity);
         for _ in 0..count {
             batch.push(1_767_225_600_123, None, Some(&[black_box(&content[..])]));
         }
@@ -159,17 +166,17 @@ fn record_encode(_: &Host, bytes: u64) -> Job {
     })
 }
 
-fn compression_job(codec: Codec, content: Bytes) -> Job {
-    sync_job(move || codec.compress(black_box(&content)).len() as u64)
+fn compression_job(codec: Codec, content: Bytes) -> BenchmarkFn {
+    synchronous_job(move || codec.compress(black_box(&content)).len() as u64)
 }
 
-fn crc32c(_: &Host, bytes: u64) -> Job {
-    let content = noise(bytes);
-    sync_job(move || u64::from(::crc32c::crc32c(black_box(&content))))
+fn crc32c_job(_: &Host, bytes: u64) -> BenchmarkFn {
+    let content = incompressible_bytes(bytes);
+    synchronous_job(move || u64::from(::crc32c::crc32c(black_box(&content))))
 }
 
 /// Generates `bytes` bytes of concatenated JSON events.
-fn text(bytes: u64) -> Bytes {
+fn generate_json_events(bytes: u64) -> Bytes {
     let words = ["click", "view", "purchase", "search", "login", "logout", "share", "rate"];
     let mut state = 7;
     let mut out = Vec::with_capacity(bytes as usize + 200);
@@ -193,7 +200,7 @@ fn text(bytes: u64) -> Bytes {
 }
 
 /// Generates `bytes` incompressible bytes.
-fn noise(bytes: u64) -> Bytes {
+fn incompressible_bytes(bytes: u64) -> Bytes {
     let mut state = 11;
     let words = (0..bytes.div_ceil(8)).flat_map(|_| splitmix(&mut state).to_le_bytes());
     words.take(bytes as usize).collect::<Vec<u8>>().into()
@@ -215,15 +222,15 @@ mod tests {
     #[test]
     fn typical_line_has_declared_length() {
         let mut out = String::new();
-        typical_line(&mut out, &PartitionId::new("bench-test", 1));
-        assert_eq!(out.len() as u64, LINE_BYTES, "{out}");
+        format_typical_line(&mut out, &PartitionId::new("bench-test", 1));
+        assert_eq!(out.len() as u64, LOG_LINE_BYTES, "{out}");
     }
 
     #[test]
     fn text_compresses_and_noise_does_not() {
         let compressed_len = |content: &Bytes| Codec::Lz4.compress(content).len() as f64;
-        let text = text(65_536);
-        let noise = noise(65_536);
+        let text = generate_json_events(65_536);
+        let noise = incompressible_bytes(65_536);
         assert_eq!((text.len(), noise.len()), (65_536, 65_536));
         assert!(compressed_len(&text) < 0.5 * 65_536.0, "{}", compressed_len(&text));
         assert!(compressed_len(&noise) > 0.99 * 65_536.0, "{}", compressed_len(&noise));

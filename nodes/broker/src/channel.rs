@@ -6,7 +6,7 @@
 //! One task reads responses until the channel is dropped. A response without a pending call is
 //! discarded, since the call may have been cancelled.
 //!
-//! Not supported: timeouts (wrap a call in `Clock::within`) and version negotiation (all brokers
+//! Not supported: timeouts (wrap a call in `Clock::timeout`) and version negotiation (all brokers
 //! run the same build).
 
 use std::collections::BTreeMap;
@@ -14,7 +14,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Addr, CancelOnDrop, Chunks, Class, Host, Mutex, Receiver, Sender, Style, Thread};
+use host::{
+    Addr, CancelOnDrop, Chunks, DeliveryMode, Host, IoClass, Mutex, Receiver, Sender, Thread,
+};
 use tokio::sync::oneshot;
 
 use crate::api;
@@ -26,27 +28,27 @@ mod tests;
 
 /// A connection to a broker. Clones share it, and dropping the last one closes it.
 #[derive(Clone)]
-pub(crate) struct Channel {
-    inner: Arc<Inner>,
+pub(crate) struct BrokerChannel {
+    inner: Arc<ChannelShared>,
 }
 
-struct Inner {
-    _reader: CancelOnDrop,
+struct ChannelShared {
+    _reader_task: CancelOnDrop,
     client_id: String,
     sender: Mutex<Sender>,
-    pending: Arc<Mutex<PendingCalls>>,
+    pending_calls: Arc<Mutex<PendingCalls>>,
 }
 
 /// The calls that are waiting for a response, by correlation id.
 #[derive(Default)]
 struct PendingCalls {
-    next_id: i32,
-    calls: BTreeMap<i32, oneshot::Sender<Chunks>>,
+    next_correlation_id: i32,
+    response_senders: BTreeMap<i32, oneshot::Sender<Chunks>>,
     /// Whether the connection has closed, so that no more responses will arrive.
     closed: bool,
 }
 
-impl Channel {
+impl BrokerChannel {
     /// Connects to a broker. Responses are read on `thread`. `client` is the client id sent with
     /// each request.
     pub(crate) async fn connect(
@@ -55,15 +57,21 @@ impl Channel {
         addr: &Addr,
         client: &str,
         timeout: Duration,
-    ) -> io::Result<Channel> {
-        let (sender, receiver) = host.net().dial(addr, timeout, Style::Stream).await?.split();
-        let pending = Arc::new(Mutex::new(PendingCalls::default()));
-        let task = thread.spawn("channel", read_responses(receiver, pending.clone()));
+    ) -> io::Result<BrokerChannel> {
+        let (sender, receiver) =
+            host.net().dial(addr, timeout, DeliveryMode::Stream).await?.split();
+        let pending_calls = Arc::new(Mutex::new(PendingCalls::default()));
+        let task = thread.spawn("channel", read_responses(receiver, pending_calls.clone()));
         let client = client.into();
         let sender = Mutex::new(sender);
         let reader = CancelOnDrop(vec![task]);
-        Ok(Channel {
-            inner: Arc::new(Inner { _reader: reader, client_id: client, sender, pending }),
+        Ok(BrokerChannel {
+            inner: Arc::new(ChannelShared {
+                _reader_task: reader,
+                client_id: client,
+                sender,
+                pending_calls,
+            }),
         })
     }
 
@@ -79,21 +87,21 @@ impl Channel {
         version: i16,
         body: &A,
     ) -> io::Result<A::Response> {
-        self.call_as(api::class_of(A::KEY), version, body).await
+        self.call_with_class(api::message_class_of(A::API_KEY), version, body).await
     }
 
     /// Like `call`, but with `class` instead of the API's message class. Used for a follower's
     /// fetch.
-    pub(crate) async fn call_as<A: EncodeRequest>(
+    pub(crate) async fn call_with_class<A: EncodeRequest>(
         &self,
-        class: Class,
+        class: IoClass,
         version: i16,
         body: &A,
     ) -> io::Result<A::Response> {
         let (_entry, response, sent) = {
             let mut sender = self.inner.sender.lock();
-            let (correlation_id, response) = self.inner.pending.lock().register()?;
-            let entry = CallGuard { pending: &self.inner.pending, correlation_id };
+            let (correlation_id, response) = self.inner.pending_calls.lock().register()?;
+            let entry = PendingCallGuard { pending: &self.inner.pending_calls, correlation_id };
             let frame = wire::encode_request(version, correlation_id, &self.inner.client_id, body)?;
             (entry, response, sender.send(class, frame))
         };
@@ -111,34 +119,34 @@ impl Channel {
     ) -> io::Result<()> {
         let sent = {
             let mut sender = self.inner.sender.lock();
-            let correlation_id = self.inner.pending.lock().allocate_id()?;
+            let correlation_id = self.inner.pending_calls.lock().allocate_id()?;
             let frame = wire::encode_request(version, correlation_id, &self.inner.client_id, body)?;
-            sender.send(api::class_of(A::KEY), frame)
+            sender.send(api::message_class_of(A::API_KEY), frame)
         };
         sent.await
     }
 
     /// Whether the connection is known to be broken.
     pub(crate) fn is_closed(&self) -> bool {
-        self.inner.pending.lock().closed
+        self.inner.pending_calls.lock().closed
     }
 
     /// The number of calls that are waiting for a response.
     #[cfg(test)]
-    pub(crate) fn pending_calls(&self) -> usize {
-        self.inner.pending.lock().calls.len()
+    pub(crate) fn pending_call_count(&self) -> usize {
+        self.inner.pending_calls.lock().response_senders.len()
     }
 }
 
 /// Unregisters a pending call on drop, so that a cancelled call leaves no entry behind.
-struct CallGuard<'a> {
+struct PendingCallGuard<'a> {
     pending: &'a Mutex<PendingCalls>,
     correlation_id: i32,
 }
 
-impl Drop for CallGuard<'_> {
+impl Drop for PendingCallGuard<'_> {
     fn drop(&mut self) {
-        self.pending.lock().calls.remove(&self.correlation_id);
+        self.pending.lock().response_senders.remove(&self.correlation_id);
     }
 }
 
@@ -147,15 +155,15 @@ impl PendingCalls {
         if self.closed {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
-        let correlation_id = self.next_id;
-        self.next_id = self.next_id.checked_add(1).unwrap_or(0);
+        let correlation_id = self.next_correlation_id;
+        self.next_correlation_id = self.next_correlation_id.checked_add(1).unwrap_or(0);
         Ok(correlation_id)
     }
 
     fn register(&mut self) -> io::Result<(i32, oneshot::Receiver<Chunks>)> {
         let correlation_id = self.allocate_id()?;
         let (tx, rx) = oneshot::channel();
-        self.calls.insert(correlation_id, tx);
+        self.response_senders.insert(correlation_id, tx);
         Ok((correlation_id, rx))
     }
 }
@@ -164,14 +172,14 @@ impl PendingCalls {
 async fn read_responses(mut receiver: Receiver, pending: Arc<Mutex<PendingCalls>>) {
     while let Ok(Some(frame)) = receiver.recv().await {
         // A message without a correlation id closes the channel.
-        let Some(correlation_id) = wire::correlation(&frame) else {
+        let Some(correlation_id) = wire::response_correlation_id(&frame) else {
             break;
         };
-        if let Some(call) = pending.lock().calls.remove(&correlation_id) {
+        if let Some(call) = pending.lock().response_senders.remove(&correlation_id) {
             let _ = call.send(frame);
         }
     }
     let mut pending = pending.lock();
     pending.closed = true;
-    pending.calls.clear();
+    pending.response_senders.clear();
 }

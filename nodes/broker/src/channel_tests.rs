@@ -9,8 +9,8 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use crate::batch::Limits;
-use crate::wire::{ZeroCopyProduce, request, response};
+use crate::batch::SizeLimits;
+use crate::wire::{ZeroCopyProduceRequest, encode_response, parse_request};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -31,40 +31,40 @@ fn run_on_host<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Host, 
 }
 
 /// The broker's end of a connection.
-struct Broker {
+struct FakeBroker {
     tx: Sender,
     rx: Receiver,
 }
 
-async fn connected(host: &Host, addr: &Addr) -> (Channel, Broker) {
+async fn connect_to_fake_broker(host: &Host, addr: &Addr) -> (BrokerChannel, FakeBroker) {
     let listener: Listener = host.net().listen(addr).await.unwrap();
     let thread = host.thread("client");
-    let dial = Channel::connect(host, &thread, addr, "test", SECOND);
+    let dial = BrokerChannel::connect(host, &thread, addr, "test", SECOND);
     let channel = dial.await.unwrap();
     let (tx, rx) = listener.accept().await.unwrap().split();
-    (channel, Broker { tx, rx })
+    (channel, FakeBroker { tx, rx })
 }
 
-impl Broker {
+impl FakeBroker {
     /// Reads the next request and returns its correlation id.
     async fn next_request_id(&mut self) -> i32 {
         let frame = self.rx.recv().await.unwrap().expect("a request");
-        request(frame.to_bytes(), &Limits::new(1 << 20, 1 << 20)).unwrap().correlation
+        parse_request(frame.to_bytes(), &SizeLimits::new(1 << 20, 1 << 20)).unwrap().correlation_id
     }
 
     async fn send(&mut self, frame: Chunks) {
-        self.tx.send(Class("answer"), frame).await.unwrap();
+        self.tx.send(IoClass("answer"), frame).await.unwrap();
     }
 
     /// Responds with the error code `error`, which tests use to identify the response.
     async fn respond(&mut self, correlation_id: i32, error: i16) {
         let body = ApiVersionsResponse::default().with_error_code(error);
-        self.send(response(0, correlation_id, &body).unwrap()).await;
+        self.send(encode_response(0, correlation_id, &body).unwrap()).await;
     }
 }
 
 /// Starts a call. The receiver yields the response's error code.
-fn call(host: &Host, channel: &Channel) -> oneshot::Receiver<io::Result<i16>> {
+fn spawn_call(host: &Host, channel: &BrokerChannel) -> oneshot::Receiver<io::Result<i16>> {
     let (tx, rx) = oneshot::channel();
     let channel = channel.clone();
     host.thread("client").spawn("call", async move {
@@ -78,35 +78,35 @@ fn call(host: &Host, channel: &Channel) -> oneshot::Receiver<io::Result<i16>> {
 #[test]
 fn responses_match_requests_in_any_order() {
     run_on_host(|host, addr| async move {
-        let (channel, mut broker) = connected(&host, &addr).await;
+        let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let mut calls = Vec::new();
         let mut correlation_ids = Vec::new();
         for _ in 0..5 {
-            calls.push(call(&host, &channel));
+            calls.push(spawn_call(&host, &channel));
             correlation_ids.push(broker.next_request_id().await);
         }
-        assert_eq!(channel.pending_calls(), 5);
+        assert_eq!(channel.pending_call_count(), 5);
         for (i, correlation_id) in correlation_ids.into_iter().enumerate().rev() {
             broker.respond(correlation_id, i as i16).await;
         }
         for (i, result) in calls.into_iter().enumerate() {
             assert_eq!(result.await.unwrap().unwrap(), i as i16);
         }
-        assert_eq!(channel.pending_calls(), 0);
+        assert_eq!(channel.pending_call_count(), 0);
     });
 }
 
 #[test]
 fn cancelled_call_does_not_affect_other_calls() {
     run_on_host(|host, addr| async move {
-        let (channel, mut broker) = connected(&host, &addr).await;
+        let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let body = ApiVersionsRequest::default();
         let timeout = Duration::from_millis(20);
-        let nothing = host.clock().within(timeout, channel.call(0, &body)).await;
+        let nothing = host.clock().timeout(timeout, channel.call(0, &body)).await;
         assert!(nothing.is_none());
-        assert_eq!(channel.pending_calls(), 0);
+        assert_eq!(channel.pending_call_count(), 0);
         let late = broker.next_request_id().await;
-        let result = call(&host, &channel);
+        let result = spawn_call(&host, &channel);
         let correlation_id = broker.next_request_id().await;
         broker.respond(late, 1).await;
         broker.respond(correlation_id, 2).await;
@@ -118,8 +118,8 @@ fn cancelled_call_does_not_affect_other_calls() {
 #[test]
 fn broken_connection_fails_all_calls() {
     run_on_host(|host, addr| async move {
-        let (channel, mut broker) = connected(&host, &addr).await;
-        let calls = [call(&host, &channel), call(&host, &channel)];
+        let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
+        let calls = [spawn_call(&host, &channel), spawn_call(&host, &channel)];
         broker.next_request_id().await;
         drop(broker);
         for result in calls {
@@ -134,9 +134,9 @@ fn broken_connection_fails_all_calls() {
 #[test]
 fn malformed_response_fails_only_its_call() {
     run_on_host(|host, addr| async move {
-        let (channel, mut broker) = connected(&host, &addr).await;
-        let first = call(&host, &channel);
-        let second = call(&host, &channel);
+        let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
+        let first = spawn_call(&host, &channel);
+        let second = spawn_call(&host, &channel);
         let correlation_ids = [broker.next_request_id().await, broker.next_request_id().await];
         // Declares an array of 2^31 - 1 APIs.
         let mut malformed = correlation_ids[0].to_be_bytes().to_vec();
@@ -146,7 +146,7 @@ fn malformed_response_fails_only_its_call() {
         assert_eq!(first.await.unwrap().unwrap_err().kind(), io::ErrorKind::InvalidData);
         assert_eq!(second.await.unwrap().unwrap(), 3);
         broker.send(vec![1, 2, 3].into()).await;
-        assert!(call(&host, &channel).await.unwrap().is_err());
+        assert!(spawn_call(&host, &channel).await.unwrap().is_err());
         assert!(channel.is_closed());
     });
 }
@@ -154,12 +154,12 @@ fn malformed_response_fails_only_its_call() {
 #[test]
 fn dropping_last_clone_closes_connection() {
     run_on_host(|host, addr| async move {
-        let (channel, mut broker) = connected(&host, &addr).await;
+        let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let other = channel.clone();
-        channel.send_one_way(3, &ZeroCopyProduce::default()).await.unwrap();
-        assert_eq!(channel.pending_calls(), 0);
+        channel.send_one_way(3, &ZeroCopyProduceRequest::default()).await.unwrap();
+        assert_eq!(channel.pending_call_count(), 0);
         drop(channel);
-        let result = call(&host, &other);
+        let result = spawn_call(&host, &other);
         assert_eq!(broker.next_request_id().await, 0);
         let correlation_id = broker.next_request_id().await;
         broker.respond(correlation_id, 4).await;
@@ -172,16 +172,16 @@ fn dropping_last_clone_closes_connection() {
 #[test]
 fn unencodable_request_is_not_sent() {
     run_on_host(|host, addr| async move {
-        let (channel, mut broker) = connected(&host, &addr).await;
+        let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         // Version 0 has no field to disable topic auto-creation.
         let metadata_request = MetadataRequest::default().with_allow_auto_topic_creation(false);
         let error = channel.call(0, &metadata_request).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
-        assert_eq!(channel.pending_calls(), 0);
+        assert_eq!(channel.pending_call_count(), 0);
         let produce_response = ProduceResponse::default();
-        assert!(response(12, 0, &produce_response).is_ok());
-        assert!(response(99, 0, &produce_response).is_err());
-        let next_call = call(&host, &channel);
+        assert!(encode_response(12, 0, &produce_response).is_ok());
+        assert!(encode_response(99, 0, &produce_response).is_err());
+        let next_call = spawn_call(&host, &channel);
         let correlation_id = broker.next_request_id().await;
         broker.respond(correlation_id, 5).await;
         assert_eq!(next_call.await.unwrap().unwrap(), 5);

@@ -3,7 +3,7 @@
 //! requests in flight per connection and retries failures.
 //!
 //! [`Cluster`] caches metadata, [`Producer`] sends, [`Consumer`] reads, and [`Member`] reads as
-//! part of a consumer group. A [`Witness`] observes the outcome of each batch.
+//! part of a consumer group. A [`BatchObserver`] observes the outcome of each batch.
 //!
 //! Not supported: transactions, quotas, old request versions.
 
@@ -27,14 +27,14 @@ mod queue;
 mod requests;
 
 pub use cluster::Cluster;
-pub use consumer::{Begin, Consumer, FetchOptions, Fetched, ReadError};
+pub use consumer::{Consumer, FetchOptions, Fetched, ReadError, StartPosition};
 pub use member::{Member, ProcessingTime};
-pub use membership::Membership;
-pub use producer::{Producer, Room};
+pub use membership::GroupMemberConfig;
+pub use producer::{BufferReservation, Producer};
 
 /// Producer settings. The defaults are those of kafka-python 2.0, except that retries are enabled.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct ProducerOptions {
     /// What an acknowledgement waits for: 0 nothing, 1 the leader, -1 all in-sync replicas.
     pub acks: i16,
     /// How long a batch waits for more records.
@@ -66,9 +66,9 @@ pub struct Options {
     pub buffer_memory: u64,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for ProducerOptions {
+    fn default() -> ProducerOptions {
+        ProducerOptions {
             acks: 1,
             linger: Duration::ZERO,
             batch_size: 16_384,
@@ -87,7 +87,7 @@ impl Default for Options {
     }
 }
 
-impl Options {
+impl ProducerOptions {
     /// Returns the backoff after `attempts` attempts.
     fn backoff(&self, attempts: u64) -> Duration {
         let doublings = u32::try_from(attempts.saturating_sub(1)).unwrap_or(31).min(31);
@@ -98,7 +98,7 @@ impl Options {
 
 /// The outcome of a batch and its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum BatchOutcome {
     /// The batch was acknowledged or, with acks = 0, handed to the connection.
     Acked {
         /// The base offset; -1 if the broker did not report one.
@@ -111,13 +111,13 @@ pub enum Outcome {
         /// Whether the batch may nevertheless be in the log.
         unknown: bool,
     },
-    /// The batch was skipped without being sent (see [`Witness::skips`]).
+    /// The batch was skipped without being sent (see [`BatchObserver::skips`]).
     LeftOut,
 }
 
-/// The description of a batch that is passed to a [`Witness`].
+/// The description of a batch that is passed to a [`BatchObserver`].
 #[derive(Clone, Copy, Debug)]
-pub struct Batch<'a> {
+pub struct BatchInfo<'a> {
     /// The destination partition.
     pub place: &'a PartitionId,
     /// The batch's zero-based index among its producer's batches, across all partitions.
@@ -142,17 +142,17 @@ pub struct RetryOverrides {
 }
 
 /// An observer of a producer's batches, which can also skip batches and override retry behaviour.
-pub trait Witness: Send + Sync {
+pub trait BatchObserver: Send + Sync {
     /// Returns whether to skip the batch with this number.
     fn skips(&self, _number: u64) -> bool {
         false
     }
     /// Called when a batch is first sent.
-    fn leaves(&self, _batch: &Batch<'_>) {}
+    fn leaves(&self, _batch: &BatchInfo<'_>) {}
     /// Called when a batch is acknowledged or fails, possibly without ever being sent.
-    fn ended(&self, _batch: &Batch<'_>, _outcome: Outcome) {}
+    fn ended(&self, _batch: &BatchInfo<'_>, _outcome: BatchOutcome) {}
     /// Called when a batch selected by `skips` is dropped.
-    fn skipped(&self, _batch: &Batch<'_>) {}
+    fn skipped(&self, _batch: &BatchInfo<'_>) {}
     /// Returns the current retry overrides. Called before each request.
     fn urged(&self) -> RetryOverrides {
         RetryOverrides::default()
@@ -161,13 +161,27 @@ pub trait Witness: Send + Sync {
 
 // Released names.
 #[doc(hidden)]
+pub use self::BatchInfo as Batch;
+#[doc(hidden)]
+pub use self::BatchObserver as Witness;
+#[doc(hidden)]
+pub use self::BatchOutcome as Outcome;
+#[doc(hidden)]
+pub use self::BufferReservation as Room;
+#[doc(hidden)]
 pub use self::FetchOptions as Patience;
 #[doc(hidden)]
+pub use self::GroupMemberConfig as Membership;
+#[doc(hidden)]
 pub use self::ProcessingTime as Takes;
+#[doc(hidden)]
+pub use self::ProducerOptions as Options;
 #[doc(hidden)]
 pub use self::ReadError as Unread;
 #[doc(hidden)]
 pub use self::RetryOverrides as Urged;
+#[doc(hidden)]
+pub use self::StartPosition as Begin;
 
 #[cfg(test)]
 mod tests {
@@ -176,9 +190,9 @@ mod tests {
     #[test]
     fn backoff_doubles_up_to_limit() {
         let ms = Duration::from_millis;
-        let constant = Options::default();
+        let constant = ProducerOptions::default();
         assert_eq!([1, 2, 90].map(|attempts| constant.backoff(attempts)), [ms(100); 3]);
-        let exponential = Options { retry_backoff_max: ms(350), ..constant };
+        let exponential = ProducerOptions { retry_backoff_max: ms(350), ..constant };
         let backoffs = [1, 2, 3, u64::MAX].map(|attempts| exponential.backoff(attempts));
         assert_eq!(backoffs, [ms(100), ms(200), ms(350), ms(350)]);
     }

@@ -1,6 +1,6 @@
 //! The binary encoding of the commands, responses and snapshots that brokers replicate. Fields are
 //! written in sequence, numbers in little endian and booleans as 0 or 1. A plain string or `Vec`
-//! must be the last field and extends to the end of the input. A [`Label`], a [`List`] and `Bytes`
+//! must be the last field and extends to the end of the input. A [`PrefixedString`], a [`CountedList`] and `Bytes`
 //! are length-prefixed and can appear anywhere. Stored signed numbers are never negative, except
 //! for Kafka's error codes.
 //!
@@ -14,21 +14,21 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes};
 
 /// A type with a binary encoding.
-pub(crate) trait Coded: Sized {
-    fn put(&self, out: &mut Vec<u8>);
+pub(crate) trait BinaryCodec: Sized {
+    fn encode_into(&self, out: &mut Vec<u8>);
     /// Decodes a value from the front of `from` and advances it. Returns `None` if the input is
     /// truncated or invalid.
-    fn take(from: &mut &[u8]) -> Option<Self>;
+    fn decode_from(from: &mut &[u8]) -> Option<Self>;
 }
 
 macro_rules! numbers {
     ($($number:ty: $put:ident $take:ident;)+) => {$(
-        impl Coded for $number {
-            fn put(&self, out: &mut Vec<u8>) {
+        impl BinaryCodec for $number {
+            fn encode_into(&self, out: &mut Vec<u8>) {
                 out.$put(*self as _);
             }
 
-            fn take(from: &mut &[u8]) -> Option<$number> {
+            fn decode_from(from: &mut &[u8]) -> Option<$number> {
                 <$number>::try_from(from.$take().ok()?).ok()
             }
         }
@@ -45,35 +45,35 @@ numbers! {
     i64: put_u64_le try_get_u64_le;
 }
 
-impl Coded for bool {
-    fn put(&self, out: &mut Vec<u8>) {
+impl BinaryCodec for bool {
+    fn encode_into(&self, out: &mut Vec<u8>) {
         out.put_u8(u8::from(*self));
     }
 
-    fn take(from: &mut &[u8]) -> Option<bool> {
-        u8::take(from).filter(|byte| *byte < 2).map(|byte| byte == 1)
+    fn decode_from(from: &mut &[u8]) -> Option<bool> {
+        u8::decode_from(from).filter(|byte| *byte < 2).map(|byte| byte == 1)
     }
 }
 
-impl Coded for Arc<str> {
-    fn put(&self, out: &mut Vec<u8>) {
+impl BinaryCodec for Arc<str> {
+    fn encode_into(&self, out: &mut Vec<u8>) {
         out.put_slice(self.as_bytes());
     }
 
-    fn take(from: &mut &[u8]) -> Option<Arc<str>> {
+    fn decode_from(from: &mut &[u8]) -> Option<Arc<str>> {
         std::str::from_utf8(std::mem::take(from)).ok().map(Into::into)
     }
 }
 
-impl<T: Coded> Coded for Vec<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.iter().for_each(|one| one.put(out));
+impl<T: BinaryCodec> BinaryCodec for Vec<T> {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.iter().for_each(|one| one.encode_into(out));
     }
 
-    fn take(from: &mut &[u8]) -> Option<Vec<T>> {
+    fn decode_from(from: &mut &[u8]) -> Option<Vec<T>> {
         let mut all = Vec::new();
         while !from.is_empty() {
-            all.push(T::take(from)?);
+            all.push(T::decode_from(from)?);
         }
         Some(all)
     }
@@ -81,96 +81,99 @@ impl<T: Coded> Coded for Vec<T> {
 
 /// A short, length-prefixed string. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Label(Arc<str>);
+pub(crate) struct PrefixedString(Arc<str>);
 
-impl Label {
+impl PrefixedString {
     /// Returns a shared reference to the string.
-    pub(crate) fn shared(&self) -> Arc<str> {
+    pub(crate) fn to_arc(&self) -> Arc<str> {
         self.0.clone()
     }
 }
 
-impl From<&str> for Label {
-    fn from(text: &str) -> Label {
-        Label(text.into())
+impl From<&str> for PrefixedString {
+    fn from(text: &str) -> PrefixedString {
+        PrefixedString(text.into())
     }
 }
 
-impl Deref for Label {
+impl Deref for PrefixedString {
     type Target = str;
     fn deref(&self) -> &str {
         &self.0
     }
 }
 
-impl fmt::Debug for Label {
+impl fmt::Debug for PrefixedString {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&**self, f)
     }
 }
 
-impl Coded for Label {
-    fn put(&self, out: &mut Vec<u8>) {
+impl BinaryCodec for PrefixedString {
+    fn encode_into(&self, out: &mut Vec<u8>) {
         // Strings in Kafka's protocol always fit in a 16-bit length.
         out.put_u16_le(self.len() as u16);
         out.put_slice(self.as_bytes());
     }
 
-    fn take(from: &mut &[u8]) -> Option<Label> {
+    fn decode_from(from: &mut &[u8]) -> Option<PrefixedString> {
         let length = usize::from(from.try_get_u16_le().ok()?);
-        std::str::from_utf8(from.split_off(..length)?).ok().map(Label::from)
+        std::str::from_utf8(from.split_off(..length)?).ok().map(PrefixedString::from)
     }
 }
 
-impl Coded for Bytes {
-    fn put(&self, out: &mut Vec<u8>) {
+impl BinaryCodec for Bytes {
+    fn encode_into(&self, out: &mut Vec<u8>) {
         out.put_u32_le(self.len() as u32);
         out.put_slice(self);
     }
 
-    fn take(from: &mut &[u8]) -> Option<Bytes> {
-        let length = u32::take(from)? as usize;
+    fn decode_from(from: &mut &[u8]) -> Option<Bytes> {
+        let length = u32::decode_from(from)? as usize;
         from.split_off(..length).map(Bytes::copy_from_slice)
     }
 }
 
-impl<T: Coded> Coded for Option<T> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.is_some().put(out);
-        self.iter().for_each(|one| one.put(out));
+impl<T: BinaryCodec> BinaryCodec for Option<T> {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.is_some().encode_into(out);
+        self.iter().for_each(|one| one.encode_into(out));
     }
 
-    fn take(from: &mut &[u8]) -> Option<Option<T>> {
-        Some(if bool::take(from)? { Some(T::take(from)?) } else { None })
+    fn decode_from(from: &mut &[u8]) -> Option<Option<T>> {
+        Some(if bool::decode_from(from)? { Some(T::decode_from(from)?) } else { None })
     }
 }
 
 /// A list prefixed with its element count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct List<T>(pub(crate) Vec<T>);
+pub(crate) struct CountedList<T>(pub(crate) Vec<T>);
 
-impl<T: Coded> Coded for List<T> {
-    fn put(&self, out: &mut Vec<u8>) {
+impl<T: BinaryCodec> BinaryCodec for CountedList<T> {
+    fn encode_into(&self, out: &mut Vec<u8>) {
         out.put_u32_le(self.0.len() as u32);
-        self.0.iter().for_each(|one| one.put(out));
+        self.0.iter().for_each(|one| one.encode_into(out));
     }
 
-    fn take(from: &mut &[u8]) -> Option<List<T>> {
-        (0..u32::take(from)?).map(|_| T::take(from)).collect::<Option<Vec<T>>>().map(List)
+    fn decode_from(from: &mut &[u8]) -> Option<CountedList<T>> {
+        (0..u32::decode_from(from)?)
+            .map(|_| T::decode_from(from))
+            .collect::<Option<Vec<T>>>()
+            .map(CountedList)
     }
 }
 
 macro_rules! tuples {
     ($($($one:ident)+;)+) => {$(
         #[allow(non_snake_case)]
-        impl<$($one: Coded),+> Coded for ($($one,)+) {
-            fn put(&self, out: &mut Vec<u8>) {
+        impl<$($one: BinaryCodec),+> BinaryCodec for ($($one,)+) {
+            fn encode_into(&self, out: &mut Vec<u8>) {
                 let ($($one,)+) = self;
-                $($one.put(out);)+
+                $($one.encode_into(out);)+
             }
 
-            fn take(from: &mut &[u8]) -> Option<Self> {
-                Some(($($one::take(from)?,)+))
+            fn decode_from(from: &mut &[u8]) -> Option<Self> {
+                Some(($($one::decode_from(from)?,)+))
             }
         }
     )+};
@@ -183,16 +186,16 @@ tuples! {
     A B C D E;
 }
 
-/// Implements `Coded` for a struct by encoding the listed fields in order.
+/// Implements `BinaryCodec` for a struct by encoding the listed fields in order.
 macro_rules! coded_fields {
     ($name:ident { $($field:ident),+ }) => {
-        impl $crate::coding::Coded for $name {
-            fn put(&self, out: &mut Vec<u8>) {
-                $(self.$field.put(out);)+
+        impl $crate::coding::BinaryCodec for $name {
+            fn encode_into(&self, out: &mut Vec<u8>) {
+                $(self.$field.encode_into(out);)+
             }
 
-            fn take(from: &mut &[u8]) -> Option<$name> {
-                Some($name { $($field: $crate::coding::Coded::take(from)?),+ })
+            fn decode_from(from: &mut &[u8]) -> Option<$name> {
+                Some($name { $($field: $crate::coding::BinaryCodec::decode_from(from)?),+ })
             }
         }
     };
@@ -217,7 +220,7 @@ macro_rules! coded {
                 match self {
                     $($name::$variant { $($field),* } => {
                         out.push($number);
-                        $($field.put(&mut out);)*
+                        $($field.encode_into(&mut out);)*
                     })+
                 }
                 out
@@ -226,8 +229,8 @@ macro_rules! coded {
             /// Decodes `bytes`. Returns `None` if they are not a valid encoding in this version.
             pub(crate) fn decode(bytes: &[u8]) -> Option<$name> {
                 let from = &mut &*bytes;
-                let found = match u8::take(from)? {
-                    $($number => $name::$variant { $($field: Coded::take(from)?),* },)+
+                let found = match u8::decode_from(from)? {
+                    $($number => $name::$variant { $($field: BinaryCodec::decode_from(from)?),* },)+
                     _ => return None,
                 };
                 from.is_empty().then_some(found)

@@ -18,7 +18,7 @@ host::settings! {
     /// What acks=all waits for.
     pub enum Quorum { Isr = "isr", TwoWithoutSelf = "two_without_self" }
     /// When a request that waits for replication is registered.
-    pub enum Register { Before = "before", After = "after" }
+    pub enum WaiterRegistration { Before = "before", After = "after" }
     /// How a follower fsyncs fetched batches.
     pub enum FollowerApply { Grouped = "grouped", Serial = "serial" }
     /// The source of a new leader's high watermark.
@@ -28,7 +28,7 @@ host::settings! {
         None = "none", Logged = "logged", Spawned = "spawned", Direct = "direct", Background = "background"
     }
     /// The full-text index mode.
-    pub enum Index { Off = "off", On = "on", Shared = "shared" }
+    pub enum FullTextIndexMode { Off = "off", On = "on", Shared = "shared" }
     /// The device that stores the index.
     pub enum IndexDevice { Own = "own", Same = "same" }
     /// Whether indexing yields to log writes.
@@ -38,7 +38,7 @@ host::settings! {
     pub enum UncleanStop { Trusted = "trusted", Distrusted = "distrusted" }
 
     /// The broker-specific settings, excluding those of Raft.
-    pub struct Own {
+    pub struct BrokerSettings {
         /// The number of partitions of an auto-created topic.
         num_partitions: u64 = "3", "1..1000";
         /// The replication factor of an auto-created topic, capped at the number of brokers.
@@ -136,7 +136,7 @@ host::settings! {
         quorum: Quorum = "isr";
         /// Whether a request that waits for replication is registered `before` or `after` followers
         /// can see its records.
-        register: Register = "before";
+        register: WaiterRegistration = "before";
         /// Whether a follower fsyncs fetched batches together (`grouped`) or one at a time
         /// (`serial`).
         follower_apply: FollowerApply = "grouped";
@@ -157,7 +157,7 @@ host::settings! {
         watermark_interval: Duration = "5s", "10ms..1h";
         /// Real-time full-text indexing of produced records: none (`off`), one index per broker
         /// (`on`), or in a directory that all brokers share (`shared`).
-        indexer: Index = "off";
+        indexer: FullTextIndexMode = "off";
         /// Whether the index is on its own device or on the log's device.
         indexer_device: IndexDevice = "own";
         /// Whether indexing backs off (`dynamic`) while the group commit queue is more than half
@@ -169,9 +169,9 @@ host::settings! {
 }
 
 /// All settings of a broker.
-pub type Config = raft_driver::NodeConfig<Own>;
+pub type Config = raft_driver::NodeConfig<BrokerSettings>;
 
-impl raft_driver::Own for Own {
+impl raft_driver::AppSettings for BrokerSettings {
     fn validate(&self) -> Result<(), String> {
         if self.heartbeat_interval * 2 > self.session_timeout {
             return Err("session_timeout must be at least twice heartbeat_interval".into());
@@ -193,12 +193,20 @@ impl raft_driver::Own for Own {
 
 /// Returns the default settings with `changes` applied.
 #[cfg(test)]
-pub(crate) fn own(changes: &[(&str, &str)]) -> Own {
+pub(crate) fn settings_with(changes: &[(&str, &str)]) -> BrokerSettings {
     use host::settings::Settings;
-    let mut own = Own::default();
+    let mut own = BrokerSettings::default();
     changes.iter().for_each(|(key, value)| own.set(key, value).unwrap());
     own
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::BrokerSettings as Own;
+#[doc(hidden)]
+pub use self::FullTextIndexMode as Index;
+#[doc(hidden)]
+pub use self::WaiterRegistration as Register;
 
 #[cfg(test)]
 mod tests {

@@ -18,23 +18,23 @@ use host::{Chunks, Mutex, Receiver, Sender, Thread, Work};
 use tokio::sync::Notify;
 
 use crate::api;
-use crate::serve::{self, Caller, QueuedRequest, RequestAction};
+use crate::serve::{self, ConnectedClient, QueuedRequest, RequestAction};
 use crate::server::Broker;
-use crate::wire::{self, Malformed};
+use crate::wire::{self, RequestParseError};
 
 #[derive(Default)]
-struct State {
+struct RequestQueueState {
     requests: VecDeque<(QueuedRequest, u64)>,
     /// The number and total size of the requests whose response has not been sent.
-    pending: u64,
-    bytes: u64,
-    ended: bool,
+    pending_requests: u64,
+    pending_bytes: u64,
+    closed: bool,
 }
 
 /// A connection's queue of requests that are waiting for a response.
 #[derive(Default)]
 pub(crate) struct RequestQueue {
-    state: Mutex<State>,
+    state: Mutex<RequestQueueState>,
     request_added: Notify,
     space_freed: Notify,
 }
@@ -42,26 +42,26 @@ pub(crate) struct RequestQueue {
 impl RequestQueue {
     fn push(&self, turn: QueuedRequest, bytes: u64) {
         let mut state = self.state.lock();
-        state.pending += 1;
-        state.bytes += bytes;
+        state.pending_requests += 1;
+        state.pending_bytes += bytes;
         state.requests.push_back((turn, bytes));
         drop(state);
         self.request_added.notify_one();
     }
 
     /// Ends the connection after the queued requests have been served.
-    pub(crate) fn finish(&self) {
-        self.state.lock().ended = true;
+    pub(crate) fn close(&self) {
+        self.state.lock().closed = true;
         self.request_added.notify_one();
     }
 
-    async fn next(&self) -> Option<(QueuedRequest, u64)> {
+    async fn pop(&self) -> Option<(QueuedRequest, u64)> {
         loop {
             {
                 let mut state = self.state.lock();
                 match state.requests.pop_front() {
                     Some(turn) => return Some(turn),
-                    None if state.ended => return None,
+                    None if state.closed => return None,
                     None => {}
                 }
             }
@@ -70,10 +70,10 @@ impl RequestQueue {
     }
 
     /// Releases the space of a request whose response has been sent.
-    fn release(&self, bytes: u64) {
+    fn release_space(&self, bytes: u64) {
         let mut state = self.state.lock();
-        state.pending -= 1;
-        state.bytes -= bytes;
+        state.pending_requests -= 1;
+        state.pending_bytes -= bytes;
         drop(state);
         self.space_freed.notify_one();
     }
@@ -83,7 +83,7 @@ impl RequestQueue {
         loop {
             {
                 let state = self.state.lock();
-                if state.pending < max_requests && state.bytes < max_bytes {
+                if state.pending_requests < max_requests && state.pending_bytes < max_bytes {
                     return;
                 }
             }
@@ -93,15 +93,15 @@ impl RequestQueue {
 }
 
 /// Reads requests until the peer disconnects, goes idle or violates the protocol.
-pub(crate) async fn receive(
+pub(crate) async fn receive_requests(
     broker: Arc<Broker>,
     thread: Thread,
     mut rx: Receiver,
     queue: Arc<RequestQueue>,
 ) {
     let clock = broker.host.clock();
-    let settings = &broker.own;
-    let max_bytes = broker.limits.max_in_flight_bytes();
+    let settings = &broker.settings;
+    let max_bytes = broker.size_limits.max_in_flight_bytes();
     // Reset for each request. Postponing an alarm is free.
     let mut alarm = clock.alarm();
     loop {
@@ -113,35 +113,39 @@ pub(crate) async fn receive(
             });
             poll_fn(|cx| match frame.as_mut().poll(cx) {
                 Poll::Ready(frame) => Poll::Ready(frame),
-                Poll::Pending => alarm.poll_ring(cx).map(|()| None),
+                Poll::Pending => alarm.poll_wait(cx).map(|()| None),
             })
             .await
         };
         let Some(frame) = frame else { return };
         let bytes = frame.len();
-        match read_request(&broker, &thread, frame).await {
+        match decode_and_begin_request(&broker, &thread, frame).await {
             RequestAction::Queue(turn) => queue.push(*turn, bytes),
-            RequestAction::Done => {}
-            RequestAction::Close => return,
+            RequestAction::NoResponse => {}
+            RequestAction::CloseConnection => return,
         }
     }
 }
 
 /// Decodes one request and, if it is a Produce, appends its records.
-async fn read_request(broker: &Arc<Broker>, thread: &Thread, frame: Chunks) -> RequestAction {
-    let kind = serve::work_kind(&frame);
+async fn decode_and_begin_request(
+    broker: &Arc<Broker>,
+    thread: &Thread,
+    frame: Chunks,
+) -> RequestAction {
+    let kind = serve::parse_work_kind(&frame);
     let work = Work { kind, bytes: frame.len() };
-    let request = thread.run(work, || wire::request(frame, &broker.limits)).await;
+    let request = thread.run(work, || wire::parse_request(frame, &broker.size_limits)).await;
     match request {
         Ok(request) => serve::begin_request(broker, thread, request).await,
-        Err(Malformed::Frame(_)) => RequestAction::Close,
-        Err(Malformed::UnsupportedVersion(unserved)) => {
+        Err(RequestParseError::InvalidFrame(_)) => RequestAction::CloseConnection,
+        Err(RequestParseError::UnsupportedVersion(unserved)) => {
             match wire::unsupported_version_response(&unserved) {
-                Some(frame) => RequestAction::Queue(Box::new(QueuedRequest::Ready(
-                    api::class_of(unserved.api as i16),
+                Some(frame) => RequestAction::Queue(Box::new(QueuedRequest::EncodedResponse(
+                    api::message_class_of(unserved.api_key as i16),
                     frame,
                 ))),
-                None => RequestAction::Close,
+                None => RequestAction::CloseConnection,
             }
         }
     }
@@ -151,12 +155,12 @@ async fn read_request(broker: &Arc<Broker>, thread: &Thread, frame: Chunks) -> R
 pub(crate) async fn send_responses(
     broker: Arc<Broker>,
     thread: Thread,
-    (mut tx, peer): (Sender, String),
+    (mut tx, host_name): (Sender, String),
     queue: Arc<RequestQueue>,
 ) {
-    let caller = Caller { peer, signal: Arc::default() };
-    while let Some((turn, bytes)) = queue.next().await {
-        match serve::respond(&broker, &thread, turn, &caller).await {
+    let caller = ConnectedClient { host_name, fetch_wakeup: Arc::default() };
+    while let Some((turn, bytes)) = queue.pop().await {
+        match serve::build_response(&broker, &thread, turn, &caller).await {
             Ok(Some((class, frame))) => {
                 let work = Work { kind: "response", bytes: frame.len() };
                 thread.run(work, || ()).await;
@@ -168,39 +172,42 @@ pub(crate) async fn send_responses(
             // The response cannot be encoded in the requested version.
             Err(_) => return,
         }
-        queue.release(bytes);
+        queue.release_space(bytes);
     }
     tx.close();
 }
 
 #[cfg(test)]
 mod tests {
-    use host::Class;
+    use host::IoClass;
     use test_machine::poll_once;
 
     use super::*;
 
     fn ready_response(text: &'static str) -> QueuedRequest {
-        QueuedRequest::Ready(Class(text), Chunks::new())
+        QueuedRequest::EncodedResponse(IoClass(text), Chunks::new())
     }
 
-    fn next(queue: &RequestQueue) -> Option<Option<&'static str>> {
+    fn poll_next_class(queue: &RequestQueue) -> Option<Option<&'static str>> {
         let class_name = |turn| match turn {
-            QueuedRequest::Ready(class, _) => class.0,
-            QueuedRequest::Produce(_) | QueuedRequest::Serve(_) => "other",
+            QueuedRequest::EncodedResponse(class, _) => class.0,
+            QueuedRequest::Produce(_) | QueuedRequest::Unprocessed(_) => "other",
         };
-        poll_once(queue.next()).map(|next| next.map(|(turn, _)| class_name(turn)))
+        poll_once(queue.pop()).map(|next| next.map(|(turn, _)| class_name(turn)))
     }
 
     #[test]
     fn requests_are_served_in_order_and_drained_before_close() {
         let queue = RequestQueue::default();
-        assert_eq!(next(&queue), None, "the queue is empty");
+        assert_eq!(poll_next_class(&queue), None, "the queue is empty");
         queue.push(ready_response("one"), 10);
         queue.push(ready_response("two"), 10);
-        queue.finish();
-        assert_eq!([next(&queue), next(&queue)], [Some(Some("one")), Some(Some("two"))]);
-        assert_eq!(next(&queue), Some(None));
+        queue.close();
+        assert_eq!(
+            [poll_next_class(&queue), poll_next_class(&queue)],
+            [Some(Some("one")), Some(Some("two"))]
+        );
+        assert_eq!(poll_next_class(&queue), Some(None));
     }
 
     #[test]
@@ -211,12 +218,12 @@ mod tests {
         queue.push(ready_response("two"), 60);
         assert!(poll_once(queue.wait_for_room(3, 100)).is_none(), "too many bytes");
         assert!(poll_once(queue.wait_for_room(2, 1000)).is_none(), "too many requests");
-        assert!(next(&queue).is_some());
+        assert!(poll_next_class(&queue).is_some());
         assert!(
             poll_once(queue.wait_for_room(2, 1000)).is_none(),
             "the response has not been sent"
         );
-        queue.release(60);
+        queue.release_space(60);
         assert!(poll_once(queue.wait_for_room(2, 1000)).is_some());
     }
 }

@@ -64,7 +64,7 @@ fn format_brokers(brokers: &[i32]) -> String {
 }
 
 /// Formats `number` after `prefix`, or returns `negative` if the number is negative.
-fn format_or(number: i32, prefix: &str, negative: &str) -> String {
+fn format_if_nonnegative(number: i32, prefix: &str, negative: &str) -> String {
     if number < 0 { negative.into() } else { format!("{prefix}{number}") }
 }
 
@@ -199,7 +199,7 @@ events! {
             min_isr: u32 = untold,
             /// Whether the request was a duplicate of a batch already in the log.
             repeated: bool,
-        } => Fine, "{place} {first}..={last} acknowledged, acks={}", format_or((*acks).into(), "", "all");
+        } => Fine, "{place} {first}..={last} acknowledged, acks={}", format_if_nonnegative((*acks).into(), "", "all");
         /// A batch was rejected.
         Refused(place) = "produce_refused" {
             /// Kafka's error code.
@@ -217,7 +217,7 @@ events! {
             to: i32,
             /// The high watermark in the response.
             watermark: i64,
-        } => Fine, "serves {place} {first}..={last} to {}", format_or(*to, "n", "a consumer");
+        } => Fine, "serves {place} {first}..={last} to {}", format_if_nonnegative(*to, "n", "a consumer");
         /// A request timed out waiting for replication.
         WaitExpired(place) = "wait_expired" {
             /// The end offset that had to be replicated.

@@ -11,7 +11,7 @@
 //! not, the connection is closed.
 //!
 //! With `follower_apply` set to `grouped`, a response is appended to all logs and their fsyncs are
-//! awaited together. With `serial`, each request fetches one batch of one partition, which is
+//! awaited together. With `applies_serially`, each request fetches one batch of one partition, which is
 //! fsynced before the next request. A partition that the leader cannot serve yet backs off briefly
 //! while the others continue.
 //!
@@ -26,132 +26,136 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Addr, Class, Mono, Mutex, Thread, Work};
+use host::{Addr, IoClass, Mono, Mutex, Thread, Work};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
 use tokio::sync::Notify;
 
-use crate::api::REPLICA_FETCH;
-use crate::batch::{self, Batch, Limits, Origin};
-use crate::channel::Channel;
-use crate::config::{FollowerApply, Own};
+use crate::api::REPLICA_FETCH_CLASS;
+use crate::batch::{self, BatchOrigin, RecordBatch, SizeLimits};
+use crate::channel::BrokerChannel;
+use crate::config::{BrokerSettings, FollowerApply};
 use crate::place::PartitionId;
 use crate::replica::{Replica, ReplicaContext};
-use crate::wire::{FetchResult, FetchedPartition, ZeroCopyFetch, topic_name};
+use crate::wire::{FetchedPartition, ZeroCopyFetchRequest, ZeroCopyFetchResponse, topic_name};
 
 /// The Fetch version used between brokers.
-const VERSION: i16 = 12;
+const REPLICA_FETCH_VERSION: i16 = 12;
 /// The tagged field of a follower's fetch that holds its broker epoch, in big endian. Kafka has a
 /// field for this only from version 15, which no longer identifies topics by name.
 pub(crate) const BROKER_EPOCH_TAG: i32 = 1000;
 /// The maximum number of bytes fetched per partition.
-const PARTITION_MAX: i32 = 1 << 20;
+const PARTITION_FETCH_BYTES_MAX: i32 = 1 << 20;
 
 /// A followed replica and its leader epoch.
-type Followed = (Arc<Replica>, i32);
+type FollowedReplica = (Arc<Replica>, i32);
 
 /// Replicates partitions from one leader.
-pub(crate) struct Fetcher {
-    common: Arc<ReplicaContext>,
+pub(crate) struct ReplicaFetcher {
+    context: Arc<ReplicaContext>,
     leader: i32,
-    addr: Option<Addr>,
+    leader_addr: Option<Addr>,
     thread: Thread,
     /// How long a fetch waits for records, and how much longer its response may take.
-    wait: Duration,
+    max_wait: Duration,
     response_timeout: Duration,
     max_bytes: i32,
-    serial: bool,
-    limits: Limits,
-    followed: Mutex<Vec<Followed>>,
-    changed: Notify,
+    applies_serially: bool,
+    batch_limits: SizeLimits,
+    followed: Mutex<Vec<FollowedReplica>>,
+    followed_changed: Notify,
 }
 
 /// The state kept between fetches on one connection.
 #[derive(Default)]
-struct FetchState {
+struct FetchLoopState {
     /// The partitions that are backing off, and until when.
-    backoffs: BTreeMap<PartitionId, Mono>,
-    /// Counts fetches. In `serial` mode it rotates which partition is requested first.
-    round: usize,
+    backoff_until: BTreeMap<PartitionId, Mono>,
+    /// Counts fetches. In `applies_serially` mode it rotates which partition is requested first.
+    rotation_counter: usize,
 }
 
 /// The outcome of one fetch.
-enum FetchOutcome {
+enum ReplicaFetchOutcome {
     Done,
     /// The set of followed partitions changed.
-    Changed,
-    Broken,
+    PartitionsChanged,
+    Failed,
 }
 
-impl Fetcher {
+impl ReplicaFetcher {
     /// Starts a fetcher for `leader`, initially with no partitions.
-    pub(crate) fn start(common: &Arc<ReplicaContext>, settings: &Own, leader: i32) -> Arc<Fetcher> {
+    pub(crate) fn start(
+        common: &Arc<ReplicaContext>,
+        settings: &BrokerSettings,
+        leader: i32,
+    ) -> Arc<ReplicaFetcher> {
         let member = u64::try_from(leader).ok().and_then(|id| common.members.get(id));
-        let fetcher = Arc::new(Fetcher {
-            common: common.clone(),
+        let fetcher = Arc::new(ReplicaFetcher {
+            context: common.clone(),
             leader,
-            addr: member.map(|member| member.client_addr.clone()),
+            leader_addr: member.map(|member| member.client_addr.clone()),
             thread: common.thread.clone(),
-            wait: settings.replica_fetch_wait,
+            max_wait: settings.replica_fetch_wait,
             response_timeout: settings.replica_lag_max,
             max_bytes: i32::try_from(settings.fetch_max.0).unwrap_or(i32::MAX),
-            serial: settings.follower_apply == FollowerApply::Serial,
-            limits: Limits::of(settings),
+            applies_serially: settings.follower_apply == FollowerApply::Serial,
+            batch_limits: SizeLimits::from_settings(settings),
             followed: Mutex::default(),
-            changed: Notify::new(),
+            followed_changed: Notify::new(),
         });
         drop(common.thread.spawn("follow", fetcher.clone().run()));
         fetcher
     }
 
     /// Replaces the set of followed partitions.
-    pub(crate) fn set_followed(&self, list: Vec<Followed>) {
+    pub(crate) fn set_followed(&self, list: Vec<FollowedReplica>) {
         let mut current = self.followed.lock();
-        let names = |list: &[Followed]| -> Vec<_> {
-            list.iter().map(|(replica, epoch)| (replica.place.clone(), *epoch)).collect()
+        let names = |list: &[FollowedReplica]| -> Vec<_> {
+            list.iter().map(|(replica, epoch)| (replica.partition_id.clone(), *epoch)).collect()
         };
         if names(&current) != names(&list) {
             *current = list;
-            self.changed.notify_one();
+            self.followed_changed.notify_one();
         }
     }
 
-    fn followed(&self) -> Vec<Followed> {
+    fn followed(&self) -> Vec<FollowedReplica> {
         self.followed.lock().clone()
     }
 
-    async fn run(self: Arc<Fetcher>) {
-        let Some(addr) = &self.addr else { return };
-        let clock = self.common.host.clock();
-        let shortest = self.wait / 20;
-        let longest = self.wait * 2;
+    async fn run(self: Arc<ReplicaFetcher>) {
+        let Some(addr) = &self.leader_addr else { return };
+        let clock = self.context.host.clock();
+        let shortest = self.max_wait / 20;
+        let longest = self.max_wait * 2;
         let mut backoff = shortest;
         loop {
             if self.followed().is_empty() {
-                self.changed.notified().await;
+                self.followed_changed.notified().await;
                 continue;
             }
-            let host = &self.common.host;
+            let host = &self.context.host;
             if let Ok(channel) =
-                Channel::connect(host, &self.thread, addr, "follower", longest).await
+                BrokerChannel::connect(host, &self.thread, addr, "follower", longest).await
             {
                 // Detect a network partition quickly. The response itself may take longer (see
                 // `fetch_with_probes`).
                 channel.set_ack_timeout(longest);
-                let mut state = FetchState::default();
+                let mut state = FetchLoopState::default();
                 loop {
                     match self.fetch_once(&channel, &mut state).await {
-                        FetchOutcome::Done => backoff = shortest,
-                        FetchOutcome::Changed => break,
-                        FetchOutcome::Broken => {
+                        ReplicaFetchOutcome::Done => backoff = shortest,
+                        ReplicaFetchOutcome::PartitionsChanged => break,
+                        ReplicaFetchOutcome::Failed => {
                             clock.sleep(backoff).await;
                             break;
                         }
                     }
                 }
             } else {
-                let _ = clock.within(backoff, self.changed.notified()).await;
+                let _ = clock.timeout(backoff, self.followed_changed.notified()).await;
             }
             backoff = (backoff * 2).min(longest);
         }
@@ -160,45 +164,50 @@ impl Fetcher {
     /// Sends one fetch and applies its response.
     async fn fetch_once(
         &self,
-        channel: &Channel,
-        FetchState { backoffs, round }: &mut FetchState,
-    ) -> FetchOutcome {
-        let clock = self.common.host.clock();
+        channel: &BrokerChannel,
+        FetchLoopState { backoff_until, rotation_counter }: &mut FetchLoopState,
+    ) -> ReplicaFetchOutcome {
+        let clock = self.context.host.clock();
         let list = self.followed();
         if list.is_empty() {
-            return FetchOutcome::Changed;
+            return ReplicaFetchOutcome::PartitionsChanged;
         }
-        if !self.common.rules.plants.follower_acks_before_sync {
+        if !self.context.rules.injected_bugs.follower_acks_before_sync {
             for (replica, _) in &list {
                 // Errors can be ignored: a log truncated meanwhile has a new end, and a failed log
                 // stops the broker.
-                let _ = replica.log.wait_durable(replica.log.end()).await;
+                let _ = replica.log.wait_durable(replica.log.end_offset()).await;
             }
         }
         let now = clock.now();
-        backoffs.retain(|_, until| *until > now);
-        let is_fetchable = |followed: &&Followed| !backoffs.contains_key(&followed.0.place);
-        let mut requested: Vec<Followed> = list.iter().filter(is_fetchable).cloned().collect();
-        let next_backoff_end = backoffs.values().min().map(|until| until.since(now));
+        backoff_until.retain(|_, until| *until > now);
+        let is_fetchable =
+            |followed: &&FollowedReplica| !backoff_until.contains_key(&followed.0.partition_id);
+        let mut requested: Vec<FollowedReplica> =
+            list.iter().filter(is_fetchable).cloned().collect();
+        let next_backoff_end = backoff_until.values().min().map(|until| until.since(now));
         if requested.is_empty() {
             return match clock
-                .within(next_backoff_end.unwrap_or(self.wait), self.changed.notified())
+                .timeout(
+                    next_backoff_end.unwrap_or(self.max_wait),
+                    self.followed_changed.notified(),
+                )
                 .await
             {
-                Some(()) => FetchOutcome::Changed,
-                None => FetchOutcome::Done,
+                Some(()) => ReplicaFetchOutcome::PartitionsChanged,
+                None => ReplicaFetchOutcome::Done,
             };
         }
-        if self.serial {
-            *round += 1;
-            let first = *round % requested.len();
+        if self.applies_serially {
+            *rotation_counter += 1;
+            let first = *rotation_counter % requested.len();
             requested.rotate_left(first);
         }
-        let wait = next_backoff_end.unwrap_or(self.wait).min(self.wait);
-        let request = ZeroCopyFetch(self.request(&requested, wait));
+        let wait = next_backoff_end.unwrap_or(self.max_wait).min(self.max_wait);
+        let request = ZeroCopyFetchRequest(self.build_request(&requested, wait));
         let response = {
             let mut call = pin!(self.fetch_with_probes(channel, &request, wait));
-            let mut changed = pin!(self.changed.notified());
+            let mut changed = pin!(self.followed_changed.notified());
             poll_fn(|cx| match call.as_mut().poll(cx) {
                 Poll::Ready(response) => Poll::Ready(Some(response)),
                 Poll::Pending => changed.as_mut().poll(cx).map(|()| None),
@@ -206,15 +215,15 @@ impl Fetcher {
             .await
         };
         match response {
-            None => FetchOutcome::Changed,
-            Some(Err(_)) => FetchOutcome::Broken,
-            Some(Ok(response)) if response.error != 0 => FetchOutcome::Broken,
+            None => ReplicaFetchOutcome::PartitionsChanged,
+            Some(Err(_)) => ReplicaFetchOutcome::Failed,
+            Some(Ok(response)) if response.error_code != 0 => ReplicaFetchOutcome::Failed,
             Some(Ok(response)) => {
-                let backoff = (self.wait / 10).max(Duration::from_millis(1));
-                for name in self.apply(response, &requested).await {
-                    backoffs.insert(name, clock.now() + backoff);
+                let backoff = (self.max_wait / 10).max(Duration::from_millis(1));
+                for name in self.apply_response(response, &requested).await {
+                    backoff_until.insert(name, clock.now() + backoff);
                 }
-                FetchOutcome::Done
+                ReplicaFetchOutcome::Done
             }
         }
     }
@@ -224,20 +233,24 @@ impl Fetcher {
     /// connection.
     async fn fetch_with_probes(
         &self,
-        channel: &Channel,
-        request: &ZeroCopyFetch,
+        channel: &BrokerChannel,
+        request: &ZeroCopyFetchRequest,
         wait: Duration,
-    ) -> io::Result<FetchResult> {
-        let clock = self.common.host.clock();
+    ) -> io::Result<ZeroCopyFetchResponse> {
+        let clock = self.context.host.clock();
         let deadline = clock.now() + self.response_timeout + wait;
-        let mut call = pin!(channel.call_as(Class(REPLICA_FETCH), VERSION, request));
-        let mut probe_after = wait + self.wait;
+        let mut call = pin!(channel.call_with_class(
+            IoClass(REPLICA_FETCH_CLASS),
+            REPLICA_FETCH_VERSION,
+            request
+        ));
+        let mut probe_after = wait + self.max_wait;
         loop {
             let left = deadline.since(clock.now());
             if left.is_zero() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            if let Some(response) = clock.within(probe_after.min(left), call.as_mut()).await {
+            if let Some(response) = clock.timeout(probe_after.min(left), call.as_mut()).await {
                 return response;
             }
             channel.send_one_way(0, &ApiVersionsRequest::default()).await?;
@@ -245,37 +258,38 @@ impl Fetcher {
         }
     }
 
-    fn request(&self, requested: &[Followed], wait: Duration) -> FetchRequest {
-        let (max, partition_max) = match self.serial {
+    fn build_request(&self, requested: &[FollowedReplica], wait: Duration) -> FetchRequest {
+        let (max, partition_max) = match self.applies_serially {
             true => (1, 1),
-            false => (self.max_bytes, PARTITION_MAX),
+            false => (self.max_bytes, PARTITION_FETCH_BYTES_MAX),
         };
-        let broker_epoch = self.common.control.epoch();
+        let broker_epoch = self.context.control_plane.broker_epoch();
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (replica, epoch) in requested {
-            let offset = match self.common.rules.plants.follower_acks_before_sync {
-                true => replica.log.end(),
-                false => replica.log.durable(),
+            let offset = match self.context.rules.injected_bugs.follower_acks_before_sync {
+                true => replica.log.end_offset(),
+                false => replica.log.durable_end_offset(),
             };
             // Send -1 if no records have been deleted.
-            let start = Some(replica.log.start()).filter(|start| *start > 0).unwrap_or(-1);
+            let start = Some(replica.log.start_offset()).filter(|start| *start > 0).unwrap_or(-1);
             let partition = FetchPartition::default()
-                .with_partition(replica.place.partition as i32)
+                .with_partition(replica.partition_id.partition as i32)
                 .with_current_leader_epoch(*epoch)
                 .with_fetch_offset(offset)
                 .with_log_start_offset(start)
                 .with_last_fetched_epoch(replica.log.epoch_at(offset - 1))
                 .with_partition_max_bytes(partition_max);
-            match topics.last_mut().filter(|topic| **topic.topic == *replica.place.topic) {
+            match topics.last_mut().filter(|topic| **topic.topic == *replica.partition_id.topic) {
                 Some(topic) => topic.partitions.push(partition),
                 None => {
-                    let topic = FetchTopic::default().with_topic(topic_name(&replica.place.topic));
+                    let topic =
+                        FetchTopic::default().with_topic(topic_name(&replica.partition_id.topic));
                     topics.push(topic.with_partitions(vec![partition]));
                 }
             }
         }
         FetchRequest::default()
-            .with_replica_id(self.common.rules.me.into())
+            .with_replica_id(self.context.rules.broker_id.into())
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
             .with_min_bytes(1)
             .with_max_bytes(max)
@@ -288,25 +302,29 @@ impl Fetcher {
     }
 
     /// Applies a fetch response. Returns the partitions that must back off.
-    async fn apply(&self, response: FetchResult, requested: &[Followed]) -> Vec<PartitionId> {
+    async fn apply_response(
+        &self,
+        response: ZeroCopyFetchResponse,
+        requested: &[FollowedReplica],
+    ) -> Vec<PartitionId> {
         let mut backoffs = Vec::new();
         let response_bytes = response.record_bytes();
         for topic in response.topics {
             for part in topic.partitions {
                 let found = requested.iter().find(|(replica, _)| {
-                    replica.place.partition as i32 == part.partition
-                        && *replica.place.topic == *topic.name
+                    replica.partition_id.partition as i32 == part.partition
+                        && *replica.partition_id.topic == *topic.name
                 });
                 let Some((replica, epoch)) = found else { continue };
-                let start = part.start;
+                let start = part.log_start_offset;
                 match self.apply_partition(replica, *epoch, (part, response_bytes)).await {
                     // Advance the log start offset. Any remainder is deleted once this log has the
                     // records after it.
-                    Ok(()) if start > replica.log.start() => {
-                        let _ = replica.log.advance_start(start).await;
+                    Ok(()) if start > replica.log.start_offset() => {
+                        let _ = replica.log.advance_start_offset(start).await;
                     }
                     Ok(()) => {}
-                    Err(_) => backoffs.push(replica.place.clone()),
+                    Err(_) => backoffs.push(replica.partition_id.clone()),
                 }
             }
         }
@@ -322,18 +340,18 @@ impl Fetcher {
         (part, response_bytes): (FetchedPartition, u64),
     ) -> io::Result<()> {
         let rejected = || Err(io::ErrorKind::InvalidInput.into());
-        let log_guard = replica.lock_exclusive().await;
+        let log_guard = replica.lock_role_exclusive().await;
         if !replica.with_partition(|partition| partition.accepts_fetch_response(self.leader, epoch))
         {
             return Ok(());
         }
-        if part.error == ResponseError::OffsetOutOfRange.code() && part.start >= 0 {
-            return replica.reset_to(part.start).await;
+        if part.error_code == ResponseError::OffsetOutOfRange.code() && part.log_start_offset >= 0 {
+            return replica.reset_to(part.log_start_offset).await;
         }
-        if part.error != 0 {
+        if part.error_code != 0 {
             return rejected();
         }
-        if let Some((epoch, end)) = part.diverging {
+        if let Some((epoch, end)) = part.diverging_epoch {
             return replica.truncate(divergence_offset(replica, epoch, end)).await;
         }
         let records = part.records;
@@ -341,7 +359,8 @@ impl Fetcher {
             let bytes = records.len();
             // Records that arrived in several chunks have their own allocation.
             let response_bytes = if records.parts().count() == 1 { response_bytes } else { 0 };
-            let read = || batch::batches(records, Origin::Peer, &self.limits);
+            let read =
+                || batch::parse_batches(records, BatchOrigin::BrokerOrDisk, &self.batch_limits);
             let batches = self.thread.run(Work { kind: "crc32c", bytes }, read).await;
             let Ok(batches) = batches else { return rejected() };
             let batches: Vec<_> = batches
@@ -351,41 +370,41 @@ impl Fetcher {
             // A deposed leader that already follows its successor while serving this fetch can send
             // batches from a later epoch.
             let has_later_epoch = batches.iter().any(|batch| batch.header().leader_epoch > epoch);
-            if has_later_epoch && !self.common.rules.plants.epoch_unchecked {
+            if has_later_epoch && !self.context.rules.injected_bugs.epoch_unchecked {
                 return rejected();
             }
-            if self.serial {
+            if self.applies_serially {
                 drop(log_guard);
-                self.append_each(replica, epoch, batches).await?;
+                self.append_and_fsync_each(replica, epoch, batches).await?;
             } else {
-                replica.log.append_replica(&self.thread, batches).await?;
+                replica.log.append_as_follower(&self.thread, batches).await?;
                 drop(log_guard);
             }
         }
-        replica.on_leader_watermark((self.leader, epoch), part.watermark);
+        replica.on_leader_watermark((self.leader, epoch), part.high_watermark);
         Ok(())
     }
 
     /// Appends batches one at a time and waits for each fsync. The log's lock is released during
     /// the wait, so that a role change is not blocked.
-    async fn append_each(
+    async fn append_and_fsync_each(
         &self,
         replica: &Replica,
         epoch: i32,
-        batches: Vec<Batch>,
+        batches: Vec<RecordBatch>,
     ) -> io::Result<()> {
         for batch in batches {
-            let end = batch.last() + 1;
+            let end = batch.last_offset() + 1;
             {
-                let _log_guard = replica.lock_exclusive().await;
+                let _log_guard = replica.lock_role_exclusive().await;
                 if !replica.with_partition(|partition| {
                     partition.accepts_fetch_response(self.leader, epoch)
                 }) {
                     return Ok(());
                 }
-                replica.log.append_replica(&self.thread, vec![batch]).await?;
+                replica.log.append_as_follower(&self.thread, vec![batch]).await?;
             }
-            if !self.common.rules.plants.follower_acks_before_sync {
+            if !self.context.rules.injected_bugs.follower_acks_before_sync {
                 replica.log.wait_durable(end).await?;
             }
         }
@@ -398,7 +417,7 @@ impl Fetcher {
 fn divergence_offset(replica: &Replica, epoch: i32, end: i64) -> i64 {
     let (known, known_end) = replica.log.end_of_epoch(epoch);
     match known > epoch {
-        true => replica.log.base(),
-        false => end.min(known_end).max(replica.log.base()),
+        true => replica.log.first_segment_base(),
+        false => end.min(known_end).max(replica.log.first_segment_base()),
     }
 }

@@ -14,10 +14,10 @@ use host::{Clock, Host, Mutex, Thread, Wall, Work};
 use crate::place::PartitionId;
 
 /// The number of lines in the ring buffer.
-const RING_CAPACITY: usize = 256;
+const LOG_RING_LINES: usize = 256;
 
 /// The stages of a request, one per log line. Their lengths affect the simulated cost.
-const STEPS: [&str; 12] = [
+const REQUEST_STAGE_NAMES: [&str; 12] = [
     "request read",
     "request decoded",
     "leader found",
@@ -34,33 +34,37 @@ const STEPS: [&str; 12] = [
 
 /// A broker's hot-path logger. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct HotLog {
-    lines: u64,
+pub(crate) struct HotPathLogger {
+    lines_per_request: u64,
     clock: Clock,
-    ring: Arc<Mutex<VecDeque<String>>>,
+    recent_lines: Arc<Mutex<VecDeque<String>>>,
 }
 
-impl HotLog {
+impl HotPathLogger {
     /// Creates a logger that writes `lines` lines per request; 0 disables it.
-    pub(crate) fn new(host: &Host, lines: u64) -> HotLog {
-        HotLog { lines, clock: host.clock(), ring: Arc::default() }
+    pub(crate) fn new(host: &Host, lines: u64) -> HotPathLogger {
+        HotPathLogger {
+            lines_per_request: lines,
+            clock: host.clock(),
+            recent_lines: Arc::default(),
+        }
     }
 
     /// Logs the lines for one request that wrote `bytes` bytes to `place` at `offset`.
-    pub(crate) async fn request(
+    pub(crate) async fn log_request(
         &self,
         thread: &Thread,
         place: &PartitionId,
         offset: i64,
         bytes: u64,
     ) {
-        if self.lines == 0 {
+        if self.lines_per_request == 0 {
             return;
         }
         let wall = self.clock.wall();
         let mut written = 0;
-        for step in 0..self.lines {
-            written += self.write(wall, step, place, offset, bytes);
+        for step in 0..self.lines_per_request {
+            written += self.push_line(wall, step, place, offset, bytes);
         }
         thread.run(Work { kind: "log_line", bytes: written }, || ()).await;
     }
@@ -73,23 +77,30 @@ impl HotLog {
         offset: i64,
         bytes: u64,
     ) -> Option<Work> {
-        if self.lines == 0 {
+        if self.lines_per_request == 0 {
             return None;
         }
-        let bytes = self.write(self.clock.wall(), 4, place, offset, bytes);
+        let bytes = self.push_line(self.clock.wall(), 4, place, offset, bytes);
         Some(Work { kind: "log_line", bytes })
     }
 
     /// Formats a line into the ring buffer, replacing the oldest if it is full. Returns the line's
     /// length.
-    fn write(&self, wall: Wall, step: u64, place: &PartitionId, offset: i64, bytes: u64) -> u64 {
-        let mut ring = self.ring.lock();
-        let mut text = match ring.len() < RING_CAPACITY {
+    fn push_line(
+        &self,
+        wall: Wall,
+        step: u64,
+        place: &PartitionId,
+        offset: i64,
+        bytes: u64,
+    ) -> u64 {
+        let mut ring = self.recent_lines.lock();
+        let mut text = match ring.len() < LOG_RING_LINES {
             true => String::new(),
             false => ring.pop_front().unwrap_or_default(),
         };
         text.clear();
-        format_line(&mut text, wall, step, place, (offset, bytes));
+        format_log_line(&mut text, wall, step, place, (offset, bytes));
         let len = text.len() as u64;
         ring.push_back(text);
         len
@@ -97,7 +108,7 @@ impl HotLog {
 }
 
 /// Formats one log line into `out`.
-pub(crate) fn format_line(
+pub(crate) fn format_log_line(
     out: &mut String,
     at: Wall,
     step: u64,
@@ -110,7 +121,7 @@ pub(crate) fn format_line(
     let hour = seconds / 3_600 % 24;
     let minute = seconds / 60 % 60;
     let second = seconds % 60;
-    let stage = STEPS[(step % STEPS.len() as u64) as usize];
+    let stage = REQUEST_STAGE_NAMES[(step % REQUEST_STAGE_NAMES.len() as u64) as usize];
     let PartitionId { topic, partition } = place;
     let (offset, bytes) = offset_and_bytes;
     write!(
@@ -130,7 +141,7 @@ mod tests {
     fn line_has_time_stage_and_partition() {
         let mut text = String::new();
         let at = Wall(951_782_400_000_000_000 + 3_723_004_005_000);
-        format_line(&mut text, at, 4, &PartitionId::new("bench", 2), (17, 256));
+        format_log_line(&mut text, at, 4, &PartitionId::new("bench", 2), (17, 256));
         let expected = "2000-02-29T01:02:03.004005Z  INFO broker::produce: batch queued step=4 topic=bench \
                       partition=2 offset=17 bytes=256";
         assert_eq!(text, expected);

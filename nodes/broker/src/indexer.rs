@@ -20,105 +20,114 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Chunks, Class, Disk, File, Host, Mono, Mutex, OpenMode, Thread, Work};
+use host::{Chunks, Disk, File, Host, IoClass, Mono, Mutex, OpenMode, Thread, Work};
 use tokio::sync::Notify;
 
-use crate::config::{Index, IndexDevice, IndexPriority, Own};
+use crate::config::{BrokerSettings, FullTextIndexMode, IndexDevice, IndexPriority};
 use crate::event::BrokerEvent;
 
 /// The I/O class of index writes.
-const CLASS: Class = Class("index");
+const INDEX_IO_CLASS: IoClass = IoClass("index");
 /// The number of a topic's documents that fill a batch.
-const BATCH_DOCUMENTS: u64 = 1_000;
+const DOCUMENTS_PER_BATCH: u64 = 1_000;
 /// The maximum time that a document waits for its batch to fill.
 const MAX_BATCH_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of attempts per batch.
-const MAX_ATTEMPTS: u32 = 3;
+const MAX_INDEX_ATTEMPTS: u32 = 3;
 /// The backoff when the lock is busy, and the backoff when the log is busy.
 const LOCK_BACKOFF: Duration = Duration::from_millis(50);
 const BUSY_LOG_BACKOFF: Duration = Duration::from_millis(100);
 /// The index size as a percentage of the documents' size.
-const INDEX_PERCENT: u64 = 30;
+const INDEX_SIZE_PERCENT: u64 = 30;
 
 /// A topic's documents that are waiting to be indexed.
 struct PendingDocuments {
-    since: Mono,
-    records: u64,
-    bytes: u64,
+    waiting_since: Mono,
+    record_count: u64,
+    total_bytes: u64,
 }
 
-type Topics = BTreeMap<Arc<str>, PendingDocuments>;
+type PendingByTopic = BTreeMap<Arc<str>, PendingDocuments>;
 
 /// Returns the length and capacity of the log's group commit queue. The indexer backs off when it
 /// is more than half full.
-pub(crate) type Pressure = Arc<dyn Fn() -> (u64, u64) + Send + Sync>;
+pub(crate) type LogQueueFillFn = Arc<dyn Fn() -> (u64, u64) + Send + Sync>;
 
-struct Inner {
+struct IndexerShared {
     host: Host,
     disk: Disk,
     thread: Thread,
     /// The directories for segments and for lock files.
     segment_dir: &'static str,
     lock_dir: &'static str,
-    pressure: Option<Pressure>,
-    topics: Mutex<Topics>,
+    log_queue_fill: Option<LogQueueFillFn>,
+    pending_by_topic: Mutex<PendingByTopic>,
     /// Notified when a topic gets its first pending documents or fills a batch.
     documents_added: Notify,
 }
 
 /// A broker's indexer, or `None` if indexing is off. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Indexer(Option<Arc<Inner>>);
+pub(crate) struct FullTextIndexer(Option<Arc<IndexerShared>>);
 
 /// A batch that is ready to index: topic, record count and bytes.
-type ReadyBatch = (Arc<str>, u64, u64);
+type ReadyIndexBatch = (Arc<str>, u64, u64);
 
-impl Indexer {
+impl FullTextIndexer {
     /// Creates the indexer and, if indexing is enabled, spawns its task.
-    pub(crate) fn start(host: &Host, settings: &Own, pressure: Pressure) -> Indexer {
-        if settings.indexer == Index::Off {
-            return Indexer(None);
+    pub(crate) fn start(
+        host: &Host,
+        settings: &BrokerSettings,
+        pressure: LogQueueFillFn,
+    ) -> FullTextIndexer {
+        if settings.indexer == FullTextIndexMode::Off {
+            return FullTextIndexer(None);
         }
         let segment_dir =
             if settings.indexer_device == IndexDevice::Own { "volumes/index" } else { "index" };
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(IndexerShared {
             host: host.clone(),
             disk: host.disk(),
             thread: host.thread("index"),
             segment_dir,
-            lock_dir: if settings.indexer == Index::Shared { "common/index" } else { segment_dir },
-            pressure: (settings.indexer_priority == IndexPriority::Dynamic).then_some(pressure),
-            topics: Mutex::default(),
+            lock_dir: if settings.indexer == FullTextIndexMode::Shared {
+                "common/index"
+            } else {
+                segment_dir
+            },
+            log_queue_fill: (settings.indexer_priority == IndexPriority::Dynamic)
+                .then_some(pressure),
+            pending_by_topic: Mutex::default(),
             documents_added: Notify::new(),
         });
         inner.thread.spawn("indexer", inner.clone().run());
-        Indexer(Some(inner))
+        FullTextIndexer(Some(inner))
     }
 
     /// Queues `records` records of `topic` whose values total `bytes` bytes. Never blocks.
-    pub(crate) fn add(&self, topic: &Arc<str>, records: u64, bytes: u64) {
+    pub(crate) fn queue_records(&self, topic: &Arc<str>, records: u64, bytes: u64) {
         let Some(inner) = &self.0 else { return };
-        let mut topics = inner.topics.lock();
+        let mut topics = inner.pending_by_topic.lock();
         let now = inner.host.now();
-        let new = || PendingDocuments { since: now, records: 0, bytes: 0 };
+        let new = || PendingDocuments { waiting_since: now, record_count: 0, total_bytes: 0 };
         let waiting = topics.entry(topic.clone()).or_insert_with(new);
-        let first = waiting.records == 0;
-        let was_partial = waiting.records < BATCH_DOCUMENTS;
-        waiting.records += records;
-        waiting.bytes += bytes;
-        if first || (was_partial && waiting.records >= BATCH_DOCUMENTS) {
+        let first = waiting.record_count == 0;
+        let was_partial = waiting.record_count < DOCUMENTS_PER_BATCH;
+        waiting.record_count += records;
+        waiting.total_bytes += bytes;
+        if first || (was_partial && waiting.record_count >= DOCUMENTS_PER_BATCH) {
             inner.documents_added.notify_one();
         }
     }
 }
 
-impl Inner {
+impl IndexerShared {
     /// Indexes batches as they become ready.
     async fn run(self: Arc<Self>) {
         let mut segments: BTreeMap<Arc<str>, File> = BTreeMap::new();
         loop {
             let now = self.host.now();
-            let (batch, next) = self.take_ready(now);
+            let (batch, next) = self.take_ready_batch(now);
             if let Some((topic, records, bytes)) = batch {
                 if self.index_batch(&mut segments, &topic, records, bytes).await.is_err() {
                     // Reopen the files for the next batch.
@@ -129,7 +138,7 @@ impl Inner {
             let documents_added = self.documents_added.notified();
             match next {
                 Some(at) => {
-                    self.host.clock().within(at.since(now), documents_added).await;
+                    self.host.clock().timeout(at.since(now), documents_added).await;
                 }
                 None => documents_added.await,
             }
@@ -138,20 +147,21 @@ impl Inner {
 
     /// Takes a batch that is full or has waited long enough. If there is none, returns when the
     /// next one will be ready.
-    fn take_ready(&self, now: Mono) -> (Option<ReadyBatch>, Option<Mono>) {
-        let mut topics = self.topics.lock();
-        let ready =
-            |w: &PendingDocuments| w.records >= BATCH_DOCUMENTS || now >= w.since + MAX_BATCH_WAIT;
+    fn take_ready_batch(&self, now: Mono) -> (Option<ReadyIndexBatch>, Option<Mono>) {
+        let mut topics = self.pending_by_topic.lock();
+        let ready = |w: &PendingDocuments| {
+            w.record_count >= DOCUMENTS_PER_BATCH || now >= w.waiting_since + MAX_BATCH_WAIT
+        };
         let Some(topic) = topics.iter().find(|(_, w)| ready(w)).map(|(t, _)| t.clone()) else {
-            return (None, topics.values().map(|w| w.since + MAX_BATCH_WAIT).min());
+            return (None, topics.values().map(|w| w.waiting_since + MAX_BATCH_WAIT).min());
         };
         let waiting = topics.get_mut(&topic).expect("the topic was just found in the map");
-        let records = waiting.records.min(BATCH_DOCUMENTS);
-        let bytes = waiting.bytes * records / waiting.records;
-        waiting.records -= records;
-        waiting.bytes -= bytes;
-        waiting.since = now;
-        if waiting.records == 0 {
+        let records = waiting.record_count.min(DOCUMENTS_PER_BATCH);
+        let bytes = waiting.total_bytes * records / waiting.record_count;
+        waiting.record_count -= records;
+        waiting.total_bytes -= bytes;
+        waiting.waiting_since = now;
+        if waiting.record_count == 0 {
             topics.remove(&topic);
         }
         (Some((topic, records, bytes)), None)
@@ -166,7 +176,7 @@ impl Inner {
         bytes: u64,
     ) -> io::Result<()> {
         let mut tries = 0;
-        while self.is_log_busy() && tries < MAX_ATTEMPTS {
+        while self.is_log_busy() && tries < MAX_INDEX_ATTEMPTS {
             tries += 1;
             self.host.clock().sleep(BUSY_LOG_BACKOFF).await;
         }
@@ -177,7 +187,7 @@ impl Inner {
                 Err(why) if why.kind() == io::ErrorKind::ResourceBusy => {
                     self.host.emit(BrokerEvent::IndexLockBusy { topic: topic.clone() });
                     tries += 1;
-                    if tries == MAX_ATTEMPTS {
+                    if tries == MAX_INDEX_ATTEMPTS {
                         return Ok(());
                     }
                     self.host.clock().sleep(LOCK_BACKOFF).await;
@@ -189,10 +199,10 @@ impl Inner {
             let work = Work { kind: "index_document", bytes: bytes / records };
             self.thread.run(work, || ()).await;
         }
-        let written = (bytes * INDEX_PERCENT / 100).max(1);
-        let segment = self.segment(segments, topic).await?;
-        segment.append(CLASS, fake_posting_lists(written)).await?;
-        segment.sync(CLASS).await?;
+        let written = (bytes * INDEX_SIZE_PERCENT / 100).max(1);
+        let segment = self.get_or_open_segment(segments, topic).await?;
+        segment.append(INDEX_IO_CLASS, fake_posting_lists(written)).await?;
+        segment.sync(INDEX_IO_CLASS).await?;
         drop(lock);
         self.host.emit(BrokerEvent::Indexed { records, bytes: written });
         Ok(())
@@ -204,11 +214,11 @@ impl Inner {
 
     /// Whether the log's queue is so full that indexing should back off.
     fn is_log_busy(&self) -> bool {
-        let load = self.pressure.as_ref().map(|pressure| pressure());
+        let load = self.log_queue_fill.as_ref().map(|pressure| pressure());
         load.is_some_and(|(waiting, capacity)| waiting > capacity / 2)
     }
 
-    async fn segment(
+    async fn get_or_open_segment(
         &self,
         segments: &mut BTreeMap<Arc<str>, File>,
         topic: &Arc<str>,

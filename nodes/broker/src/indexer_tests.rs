@@ -9,39 +9,39 @@ use host::real::Machine;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::config::own;
+use crate::config::settings_with;
 
-struct Fixture {
+struct IndexerFixture {
     machine: Machine,
-    root: PathBuf,
-    indexer: Indexer,
-    pressure_checks: Arc<AtomicU64>,
+    root_dir: PathBuf,
+    indexer: FullTextIndexer,
+    queue_fill_calls: Arc<AtomicU64>,
 }
 
-impl Fixture {
+impl IndexerFixture {
     /// `queue` is the length and capacity that the log reports for its queue.
-    fn new(name: &str, settings: &[(&str, &str)], queue: (u64, u64)) -> Fixture {
+    fn new(name: &str, settings: &[(&str, &str)], queue: (u64, u64)) -> IndexerFixture {
         let dir = format!("wavetank-indexer-{name}-{}", std::process::id());
-        let root = std::env::temp_dir().join(dir);
-        let _ = std::fs::remove_dir_all(&root);
-        let machine = Machine::builder("n1", root.clone()).start().unwrap();
-        let own = own(settings);
-        let pressure_checks = Arc::new(AtomicU64::new(0));
-        let counted = pressure_checks.clone();
-        let pressure: Pressure = Arc::new(move || {
+        let root_dir = std::env::temp_dir().join(dir);
+        let _ = std::fs::remove_dir_all(&root_dir);
+        let machine = Machine::builder("n1", root_dir.clone()).start().unwrap();
+        let own = settings_with(settings);
+        let queue_fill_calls = Arc::new(AtomicU64::new(0));
+        let counted = queue_fill_calls.clone();
+        let pressure: LogQueueFillFn = Arc::new(move || {
             counted.fetch_add(1, Ordering::SeqCst);
             queue
         });
-        let indexer = Indexer::start(&machine.host(), &own, pressure);
-        Fixture { machine, root, indexer, pressure_checks }
+        let indexer = FullTextIndexer::start(&machine.host(), &own, pressure);
+        IndexerFixture { machine, root_dir, indexer, queue_fill_calls }
     }
 
     fn len(&self, file: &str) -> u64 {
-        std::fs::metadata(self.root.join(file)).map_or(0, |m| m.len())
+        std::fs::metadata(self.root_dir.join(file)).map_or(0, |m| m.len())
     }
 
     /// Waits until `file` is `bytes` bytes long and returns the elapsed time.
-    fn wait_for_len(&self, file: &str, bytes: u64) -> Duration {
+    fn wait_for_file_len(&self, file: &str, bytes: u64) -> Duration {
         let start = Instant::now();
         while self.len(file) != bytes {
             assert!(start.elapsed() < Duration::from_secs(20), "{file} has {}", self.len(file));
@@ -51,7 +51,7 @@ impl Fixture {
     }
 
     /// Acquires the lock. Dropping the returned file releases it.
-    fn lock(&self, name: &'static str) -> File {
+    fn lock_file(&self, name: &'static str) -> File {
         let (tx, rx) = oneshot::channel();
         let disk = self.machine.host().disk();
         self.machine.host().thread("other").spawn("lock", async move {
@@ -62,47 +62,48 @@ impl Fixture {
 
     fn shut_down(self) {
         self.machine.shutdown();
-        let _ = std::fs::remove_dir_all(&self.root);
+        let _ = std::fs::remove_dir_all(&self.root_dir);
     }
 }
 
-fn topic() -> Arc<str> {
+fn test_topic_name() -> Arc<str> {
     "t".into()
 }
 
 #[test]
 fn off_does_nothing() {
-    let fixture = Fixture::new("off", &[], (0, 1));
-    fixture.indexer.add(&topic(), 5_000, 1_000_000);
+    let fixture = IndexerFixture::new("off", &[], (0, 1));
+    fixture.indexer.queue_records(&test_topic_name(), 5_000, 1_000_000);
     std::thread::sleep(Duration::from_millis(50));
     assert!(
-        !fixture.root.join("volumes").exists()
-            && fixture.pressure_checks.load(Ordering::SeqCst) == 0
+        !fixture.root_dir.join("volumes").exists()
+            && fixture.queue_fill_calls.load(Ordering::SeqCst) == 0
     );
     fixture.shut_down();
 }
 
 #[test]
 fn full_batch_is_indexed_immediately_and_remainder_after_a_second() {
-    let fixture = Fixture::new("batch", &[("indexer", "on")], (0, 1));
-    fixture.indexer.add(&topic(), 1_500, 150_000);
-    let first = fixture.wait_for_len("volumes/index/t/segment", 30_000);
+    let fixture = IndexerFixture::new("batch", &[("indexer", "on")], (0, 1));
+    fixture.indexer.queue_records(&test_topic_name(), 1_500, 150_000);
+    let first = fixture.wait_for_file_len("volumes/index/t/segment", 30_000);
     assert!(first < Duration::from_millis(900), "{first:?}");
-    let rest = fixture.wait_for_len("volumes/index/t/segment", 45_000);
+    let rest = fixture.wait_for_file_len("volumes/index/t/segment", 45_000);
     assert!(first + rest >= Duration::from_millis(900), "{first:?} {rest:?}");
     fixture.shut_down();
 }
 
 #[test]
 fn batch_is_dropped_after_three_failed_lock_attempts() {
-    let fixture = Fixture::new("busy", &[("indexer", "on"), ("indexer_device", "same")], (0, 1));
-    let held = fixture.lock("index/t/.writer.lock");
-    fixture.indexer.add(&topic(), 1_000, 100_000);
+    let fixture =
+        IndexerFixture::new("busy", &[("indexer", "on"), ("indexer_device", "same")], (0, 1));
+    let held = fixture.lock_file("index/t/.writer.lock");
+    fixture.indexer.queue_records(&test_topic_name(), 1_000, 100_000);
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(fixture.len("index/t/segment"), 0);
     drop(held);
-    fixture.indexer.add(&topic(), 1_000, 200_000);
-    fixture.wait_for_len("index/t/segment", 60_000);
+    fixture.indexer.queue_records(&test_topic_name(), 1_000, 200_000);
+    fixture.wait_for_file_len("index/t/segment", 60_000);
     fixture.shut_down();
 }
 
@@ -110,10 +111,10 @@ fn batch_is_dropped_after_three_failed_lock_attempts() {
 /// its three attempts first and be dropped, but not ten times in a row.
 #[test]
 fn shared_directory_lock_excludes_other_brokers() {
-    let fixture = Fixture::new("shared", &[("indexer", "shared")], (0, 1));
+    let fixture = IndexerFixture::new("shared", &[("indexer", "shared")], (0, 1));
     let written = (0..10).any(|_| {
-        let held = fixture.lock("common/index/t/.writer.lock");
-        fixture.indexer.add(&topic(), 1_000, 100_000);
+        let held = fixture.lock_file("common/index/t/.writer.lock");
+        fixture.indexer.queue_records(&test_topic_name(), 1_000, 100_000);
         std::thread::sleep(Duration::from_millis(70));
         assert_eq!(fixture.len("volumes/index/t/segment"), 0);
         drop(held);
@@ -127,14 +128,14 @@ fn shared_directory_lock_excludes_other_brokers() {
 #[test]
 fn indexer_backs_off_three_times_when_log_is_busy() {
     let dynamic = [("indexer", "on"), ("indexer_priority", "dynamic")];
-    let fixture = Fixture::new("back", &dynamic, (6, 10));
-    fixture.indexer.add(&topic(), 1_000, 100_000);
-    let waited = fixture.wait_for_len("volumes/index/t/segment", 30_000);
+    let fixture = IndexerFixture::new("back", &dynamic, (6, 10));
+    fixture.indexer.queue_records(&test_topic_name(), 1_000, 100_000);
+    let waited = fixture.wait_for_file_len("volumes/index/t/segment", 30_000);
     assert!(waited >= 3 * BUSY_LOG_BACKOFF, "{waited:?}");
     fixture.shut_down();
-    let fixture = Fixture::new("calm", &dynamic, (5, 10));
-    fixture.indexer.add(&topic(), 1_000, 100_000);
-    fixture.wait_for_len("volumes/index/t/segment", 30_000);
-    assert_eq!(fixture.pressure_checks.load(Ordering::SeqCst), 1);
+    let fixture = IndexerFixture::new("calm", &dynamic, (5, 10));
+    fixture.indexer.queue_records(&test_topic_name(), 1_000, 100_000);
+    fixture.wait_for_file_len("volumes/index/t/segment", 30_000);
+    assert_eq!(fixture.queue_fill_calls.load(Ordering::SeqCst), 1);
     fixture.shut_down();
 }

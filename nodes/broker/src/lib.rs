@@ -51,13 +51,13 @@ mod watermark;
 mod wire;
 
 pub use calibrate::CALIBRATIONS;
-pub use config::{Config, Own};
+pub use config::{BrokerSettings, Config};
 pub use place::PartitionId;
 pub use rules::PLANTS;
 pub use server::run;
 
 /// The names of all events that a broker emits.
-pub const EVENTS: &[&[&str]] = &[
+pub const EVENT_NAMES: &[&[&str]] = &[
     raft_driver::event::RaftEvent::WORDS,
     event::BrokerEvent::WORDS,
     event::RecordEvent::WORDS,
@@ -65,5 +65,9 @@ pub const EVENTS: &[&[&str]] = &[
 ];
 
 // Released names.
+#[doc(hidden)]
+pub use self::BrokerSettings as Own;
+#[doc(hidden)]
+pub use self::EVENT_NAMES as EVENTS;
 #[doc(hidden)]
 pub use self::PartitionId as Place;

@@ -1,6 +1,6 @@
 //! The replication state of one partition on one broker: its role, the leader epoch, the ISR, each
 //! replica's end offset and the high watermark. This is a pure state machine: its methods take
-//! inputs and return `Effects`. All end offsets here are durable, except the leader's own log end
+//! inputs and return `PartitionEffects`. All end offsets here are durable, except the leader's own log end
 //! offset.
 //!
 //! The high watermark is the minimum end offset of the ISR, including this broker, and never
@@ -29,22 +29,22 @@ use crate::control::PartitionState;
 use crate::event::BrokerEvent as Event;
 use crate::place::PartitionId;
 use crate::rules::ReplicationRules;
-pub(crate) use effects::{Effects, EndOffsets, IsrProposal};
+pub(crate) use effects::{EndOffsets, IsrProposal, PartitionEffects};
 
 /// The leader's view of one follower.
 #[derive(Clone, Copy, Debug)]
-struct Follower {
+struct FollowerProgress {
     /// The follower's durable end offset, or -1 before its first fetch in this epoch.
-    end: i64,
-    /// The broker epoch (registration) in which the follower reported `end`. Within one broker
-    /// epoch, `end` never decreases.
+    end_offset: i64,
+    /// The broker epoch (registration) in which the follower reported `end_offset`. Within one broker
+    /// epoch, `end_offset` never decreases.
     broker_epoch: i64,
     /// When the follower was last known to be fully caught up.
     last_caught_up: Mono,
     /// The time of the follower's last fetch, and the leader's log end offset at that time.
     last_fetch: (Mono, i64),
     /// The follower's log start offset, or -1 before its first fetch in this epoch.
-    start: i64,
+    start_offset: i64,
 }
 
 #[derive(Debug)]
@@ -55,17 +55,17 @@ struct LeaderState {
     isr: Vec<i32>,
     /// The ISR proposed to the controller and not yet confirmed.
     pending_isr: Option<Vec<i32>>,
-    followers: BTreeMap<i32, Follower>,
-    fenced: Vec<i32>,
+    followers: BTreeMap<i32, FollowerProgress>,
+    fenced_replicas: Vec<i32>,
     /// The end offsets of the leader's own log.
-    ends: EndOffsets,
+    local_end_offsets: EndOffsets,
 }
 
 #[derive(Debug)]
-enum Role {
+enum ReplicaRole {
     Leaderless,
     /// The topic was deleted.
-    Deleted,
+    TopicDeleted,
     Follower {
         leader: i32,
     },
@@ -75,108 +75,111 @@ enum Role {
 /// The state of one partition.
 #[derive(Debug)]
 pub(crate) struct Partition {
-    place: PartitionId,
+    id: PartitionId,
     rules: ReplicationRules,
-    replicas: usize,
+    replica_count: usize,
     /// The minimum ISR size for acks=all, before it is capped at the replica count.
     min_isr: usize,
-    epoch: i32,
+    leader_epoch: i32,
     partition_epoch: i32,
-    role: Role,
-    watermark: i64,
+    role: ReplicaRole,
+    high_watermark: i64,
     /// The high watermark last emitted as an event in the current role.
     emitted_watermark: Option<i64>,
 }
 
 impl Partition {
     /// Creates a partition with no role yet, whose log start offset is `start`.
-    pub(crate) fn new(place: PartitionId, rules: ReplicationRules, start: i64) -> Partition {
+    pub(crate) fn new(id: PartitionId, rules: ReplicationRules, start: i64) -> Partition {
         Partition {
-            place,
+            id,
             rules,
-            replicas: 1,
+            replica_count: 1,
             min_isr: rules.min_isr,
-            epoch: -1,
+            leader_epoch: -1,
             partition_epoch: -1,
-            role: Role::Leaderless,
-            watermark: start,
+            role: ReplicaRole::Leaderless,
+            high_watermark: start,
             emitted_watermark: None,
         }
     }
 
     /// The current leader epoch.
-    pub(crate) fn epoch(&self) -> i32 {
-        self.epoch
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.leader_epoch
     }
 
     /// Whether this broker is the leader.
     pub(crate) fn is_leader(&self) -> bool {
-        matches!(self.role, Role::Leader(_))
+        matches!(self.role, ReplicaRole::Leader(_))
     }
 
     /// The leader's id, if this broker is a follower.
     pub(crate) fn followed_leader(&self) -> Option<i32> {
         match self.role {
-            Role::Follower { leader } => Some(leader),
+            ReplicaRole::Follower { leader } => Some(leader),
             _ => None,
         }
     }
 
     /// Whether this broker is the leader and `broker` is one of its followers.
     pub(crate) fn is_followed_by(&self, broker: i32) -> bool {
-        matches!(&self.role, Role::Leader(leading) if leading.followers.contains_key(&broker))
+        matches!(&self.role, ReplicaRole::Leader(leading) if leading.followers.contains_key(&broker))
     }
 
     /// The high watermark, even if it is still hidden from consumers.
-    pub(crate) fn watermark(&self) -> i64 {
-        self.watermark
+    pub(crate) fn high_watermark(&self) -> i64 {
+        self.high_watermark
     }
 
     /// Returns the offset up to which consumers may read (exclusive).
-    pub(crate) fn visible_end(&self) -> Result<i64, ResponseError> {
+    pub(crate) fn consumer_fetch_limit(&self) -> Result<i64, ResponseError> {
         match &self.role {
-            Role::Leader(leading) if self.rules.plants.fetch_beyond_watermark => {
-                Ok(leading.ends.end)
+            ReplicaRole::Leader(leading) if self.rules.injected_bugs.fetch_beyond_watermark => {
+                Ok(leading.local_end_offsets.log_end)
             }
-            Role::Leader(leading) if self.exposes_watermark(leading) => Ok(self.watermark),
-            Role::Leader(_) => Err(ResponseError::OffsetNotAvailable),
+            ReplicaRole::Leader(leading) if self.exposes_watermark(leading) => {
+                Ok(self.high_watermark)
+            }
+            ReplicaRole::Leader(_) => Err(ResponseError::OffsetNotAvailable),
             _ => Err(ResponseError::NotLeaderOrFollower),
         }
     }
 
     fn exposes_watermark(&self, leading: &LeaderState) -> bool {
-        self.rules.watermark_from_metadata || self.watermark >= leading.epoch_start_offset
+        self.rules.watermark_from_metadata || self.high_watermark >= leading.epoch_start_offset
     }
 
     /// Returns how many follower acknowledgements acks=all needs when they are counted
     /// individually, or `None` if there is no follower to wait for.
     pub(crate) fn required_follower_acks(&self) -> Option<u32> {
-        let Role::Leader(leading) = &self.role else { return None };
+        let ReplicaRole::Leader(leading) = &self.role else { return None };
         let isr = leading.isr.len().saturating_sub(1) as u32;
-        let needed = if self.rules.two_without_self { 2 } else { isr };
-        (self.replicas > 1 && needed > 0).then_some(needed)
+        let needed = if self.rules.needs_two_followers { 2 } else { isr };
+        (self.replica_count > 1 && needed > 0).then_some(needed)
     }
 
     /// Whether an ISR change proposed at this leader epoch and partition epoch is still pending.
     pub(crate) fn has_pending_isr(&self, epoch: i32, partition_epoch: i32) -> bool {
-        let pending = matches!(&self.role, Role::Leader(leading) if leading.pending_isr.is_some());
-        pending && (epoch, partition_epoch) == (self.epoch, self.partition_epoch)
+        let pending =
+            matches!(&self.role, ReplicaRole::Leader(leading) if leading.pending_isr.is_some());
+        pending && (epoch, partition_epoch) == (self.leader_epoch, self.partition_epoch)
     }
 
     /// Whether `leader` and `epoch` from the metadata would change this broker's role or epoch.
     pub(crate) fn changes_role(&self, leader: i32, epoch: i32) -> bool {
         let current = match self.role {
-            Role::Leaderless | Role::Deleted => -1,
-            Role::Follower { leader } => leader,
-            Role::Leader(_) => self.rules.me,
+            ReplicaRole::Leaderless | ReplicaRole::TopicDeleted => -1,
+            ReplicaRole::Follower { leader } => leader,
+            ReplicaRole::Leader(_) => self.rules.broker_id,
         };
-        epoch > self.epoch || (epoch == self.epoch && leader != current)
+        epoch > self.leader_epoch || (epoch == self.leader_epoch && leader != current)
     }
 
     /// Returns the size of the confirmed ISR and the minimum size that acks=all needs.
     pub(crate) fn isr_size_and_min(&self) -> (u32, u32) {
         let isr = match &self.role {
-            Role::Leader(leading) => leading.isr.len(),
+            ReplicaRole::Leader(leading) => leading.isr.len(),
             _ => 0,
         };
         (isr as u32, self.min_isr() as u32)
@@ -186,14 +189,14 @@ impl Partition {
     /// of -1 skips the epoch check.
     pub(crate) fn check_leader_epoch(&self, epoch: i32) -> Result<(), ResponseError> {
         match self.role {
-            Role::Leader(_) => {}
-            Role::Deleted => return Err(ResponseError::UnknownTopicOrPartition),
+            ReplicaRole::Leader(_) => {}
+            ReplicaRole::TopicDeleted => return Err(ResponseError::UnknownTopicOrPartition),
             _ => return Err(ResponseError::NotLeaderOrFollower),
         }
         match epoch {
-            _ if epoch < 0 || self.rules.plants.epoch_unchecked => Ok(()),
-            _ if epoch < self.epoch => Err(ResponseError::FencedLeaderEpoch),
-            _ if epoch > self.epoch => Err(ResponseError::UnknownLeaderEpoch),
+            _ if epoch < 0 || self.rules.injected_bugs.epoch_unchecked => Ok(()),
+            _ if epoch < self.leader_epoch => Err(ResponseError::FencedLeaderEpoch),
+            _ if epoch > self.leader_epoch => Err(ResponseError::UnknownLeaderEpoch),
             _ => Ok(()),
         }
     }
@@ -201,8 +204,8 @@ impl Partition {
     /// Whether a response to a fetch sent to `leader` in `epoch` is still valid.
     pub(crate) fn accepts_fetch_response(&self, leader: i32, epoch: i32) -> bool {
         match self.role {
-            Role::Follower { .. } if self.rules.plants.epoch_unchecked => true,
-            Role::Follower { leader: now } => now == leader && self.epoch == epoch,
+            ReplicaRole::Follower { .. } if self.rules.injected_bugs.epoch_unchecked => true,
+            ReplicaRole::Follower { leader: now } => now == leader && self.leader_epoch == epoch,
             _ => false,
         }
     }
@@ -210,156 +213,160 @@ impl Partition {
     /// Whether the ISR is large enough for acks=all.
     pub(crate) fn has_min_isr(&self) -> bool {
         let (isr, needed) = self.isr_size_and_min();
-        isr >= needed || self.rules.plants.min_isr_ignored
+        isr >= needed || self.rules.injected_bugs.min_isr_ignored
     }
 
     /// The offset below which acks=1 requests can be acknowledged.
-    pub(crate) fn durable(&self) -> i64 {
+    pub(crate) fn durable_offset(&self) -> i64 {
         match &self.role {
-            Role::Leader(leading) => leading.ends.durable,
+            ReplicaRole::Leader(leading) => leading.local_end_offsets.durable_end,
             // An epoch that has ended guarantees nothing. A waiter that outlives it uses the later
             // high watermark.
-            _ => self.watermark,
+            _ => self.high_watermark,
         }
     }
 
     /// The offset below which acks=all requests can be acknowledged.
-    pub(crate) fn replicated(&self) -> i64 {
-        let Role::Leader(leading) = &self.role else { return self.watermark };
+    pub(crate) fn replicated_offset(&self) -> i64 {
+        let ReplicaRole::Leader(leading) = &self.role else { return self.high_watermark };
         let nth_highest_end = |n: usize, isr_only: bool| {
             let followers = leading.followers.iter();
             let mut ends: Vec<i64> = match isr_only {
                 true => {
                     let in_sync = followers.filter(|(id, _)| leading.isr.contains(id));
-                    in_sync.map(|(_, f)| f.end).chain([leading.ends.durable]).collect()
+                    in_sync
+                        .map(|(_, f)| f.end_offset)
+                        .chain([leading.local_end_offsets.durable_end])
+                        .collect()
                 }
-                false => followers.map(|(_, f)| f.end).collect(),
+                false => followers.map(|(_, f)| f.end_offset).collect(),
             };
             ends.sort_unstable_by(|a, b| b.cmp(a));
             ends.get(n - 1).copied().unwrap_or(-1)
         };
-        if self.rules.two_without_self && self.replicas > 1 {
-            return leading.ends.durable.min(nth_highest_end(2, false));
+        if self.rules.needs_two_followers && self.replica_count > 1 {
+            return leading.local_end_offsets.durable_end.min(nth_highest_end(2, false));
         }
-        if self.rules.plants.all_means_min_isr {
-            return self.watermark.max(nth_highest_end(self.min_isr(), true));
+        if self.rules.injected_bugs.all_means_min_isr {
+            return self.high_watermark.max(nth_highest_end(self.min_isr(), true));
         }
-        self.watermark
+        self.high_watermark
     }
 
     /// Applies the partition's state from the metadata. `fenced` lists the replicas that the
     /// controller has fenced.
-    pub(crate) fn update(
+    pub(crate) fn apply_metadata(
         &mut self,
         (state, fenced): (&PartitionState, &[i32]),
         ends: EndOffsets,
         now: Mono,
-    ) -> Effects {
-        let mut effects = Effects::default();
-        if state.leader_epoch < self.epoch {
+    ) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
+        if state.leader_epoch < self.leader_epoch {
             return effects;
         }
-        self.replicas = state.replicas.len();
-        let same = state.leader_epoch == self.epoch;
+        self.replica_count = state.replicas.len();
+        let same = state.leader_epoch == self.leader_epoch;
         match &mut self.role {
-            Role::Leader(leading) if same => {
-                leading.fenced = fenced.to_vec();
+            ReplicaRole::Leader(leading) if same => {
+                leading.fenced_replicas = fenced.to_vec();
                 if state.partition_epoch > self.partition_epoch {
                     self.apply_isr(state.isr.clone(), state.partition_epoch, &mut effects);
                 }
                 return effects;
             }
-            Role::Follower { leader } if same && *leader == state.leader => return effects,
-            Role::Leaderless if same && state.leader < 0 => return effects,
-            Role::Leader(_) => {
+            ReplicaRole::Follower { leader } if same && *leader == state.leader => return effects,
+            ReplicaRole::Leaderless if same && state.leader < 0 => return effects,
+            ReplicaRole::Leader(_) => {
                 effects.leadership_lost = true;
-                let place = self.place.clone();
-                let epoch = self.epoch;
+                let place = self.id.clone();
+                let epoch = self.leader_epoch;
                 effects.events.push(Event::LeaderEnds { place, epoch });
             }
             _ => {}
         }
-        (self.epoch, self.partition_epoch) = (state.leader_epoch, state.partition_epoch);
+        (self.leader_epoch, self.partition_epoch) = (state.leader_epoch, state.partition_epoch);
         self.emitted_watermark = None;
         self.role = match state.leader {
-            leader if leader == self.rules.me => {
+            leader if leader == self.rules.broker_id => {
                 self.become_leader((state, fenced), ends, now, &mut effects)
             }
             leader if leader >= 0 => self.become_follower(leader, &mut effects),
-            _ => Role::Leaderless,
+            _ => ReplicaRole::Leaderless,
         };
         self.advance_watermark(&mut effects);
         effects
     }
 
     /// Gives up this broker's role before shutdown.
-    pub(crate) fn retire(&mut self) -> Effects {
-        let mut effects = Effects::default();
+    pub(crate) fn resign_for_shutdown(&mut self) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
         if self.is_leader() {
             effects.leadership_lost = true;
-            let place = self.place.clone();
-            let epoch = self.epoch;
+            let place = self.id.clone();
+            let epoch = self.leader_epoch;
             effects.events.push(Event::LeaderEnds { place, epoch });
         }
-        self.role = Role::Leaderless;
+        self.role = ReplicaRole::Leaderless;
         effects
     }
 
-    fn become_follower(&self, leader: i32, effects: &mut Effects) -> Role {
-        let place = self.place.clone();
-        let epoch = self.epoch;
+    fn become_follower(&self, leader: i32, effects: &mut PartitionEffects) -> ReplicaRole {
+        let place = self.id.clone();
+        let epoch = self.leader_epoch;
         effects.events.push(Event::FollowerBegins { place, epoch, leader });
-        Role::Follower { leader }
+        ReplicaRole::Follower { leader }
     }
 
     fn become_leader(
         &mut self,
         (state, fenced): (&PartitionState, &[i32]),
-        ends: EndOffsets,
+        local_end_offsets: EndOffsets,
         now: Mono,
-        effects: &mut Effects,
-    ) -> Role {
-        let new = Follower {
-            end: -1,
+        effects: &mut PartitionEffects,
+    ) -> ReplicaRole {
+        let new = FollowerProgress {
+            end_offset: -1,
             broker_epoch: -1,
             last_caught_up: now,
             last_fetch: (now, i64::MAX),
-            start: -1,
+            start_offset: -1,
         };
-        let others = state.replicas.iter().filter(|id| **id != self.rules.me);
+        let others = state.replicas.iter().filter(|id| **id != self.rules.broker_id);
         if self.rules.watermark_from_metadata {
-            self.watermark = state.watermark.clamp(0, ends.end);
+            self.high_watermark = state.high_watermark.clamp(0, local_end_offsets.log_end);
         }
         effects.events.push(Event::LeaderBegins {
-            place: self.place.clone(),
-            epoch: self.epoch,
-            end: ends.end,
+            place: self.id.clone(),
+            epoch: self.leader_epoch,
+            end: local_end_offsets.log_end,
             isr: state.isr.clone(),
-            unclean: state.unclean,
+            unclean: state.elected_unclean,
         });
-        Role::Leader(LeaderState {
-            epoch_start_offset: ends.end,
+        ReplicaRole::Leader(LeaderState {
+            epoch_start_offset: local_end_offsets.log_end,
             isr: state.isr.clone(),
             pending_isr: None,
             followers: others.map(|id| (*id, new)).collect(),
-            fenced: fenced.to_vec(),
-            ends,
+            fenced_replicas: fenced.to_vec(),
+            local_end_offsets,
         })
     }
 
     /// Records a new log end offset after an append.
     pub(crate) fn on_append(&mut self, end: i64) {
-        if let Role::Leader(leading) = &mut self.role {
-            leading.ends.end = leading.ends.end.max(end);
+        if let ReplicaRole::Leader(leading) = &mut self.role {
+            leading.local_end_offsets.log_end = leading.local_end_offsets.log_end.max(end);
         }
     }
 
     /// Records that the local log is durable up to offset `durable`.
-    pub(crate) fn on_fsync(&mut self, durable: i64) -> Effects {
-        let mut effects = Effects::default();
-        if let Role::Leader(leading) = &mut self.role {
-            leading.ends.durable = leading.ends.durable.max(durable);
-            leading.ends.end = leading.ends.end.max(durable);
+    pub(crate) fn on_fsync(&mut self, durable: i64) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
+        if let ReplicaRole::Leader(leading) = &mut self.role {
+            leading.local_end_offsets.durable_end =
+                leading.local_end_offsets.durable_end.max(durable);
+            leading.local_end_offsets.log_end = leading.local_end_offsets.log_end.max(durable);
             self.advance_watermark(&mut effects);
         }
         effects
@@ -372,16 +379,16 @@ impl Partition {
         (follower, broker_epoch): (i32, i64),
         offset: i64,
         now: Mono,
-    ) -> Result<Effects, ResponseError> {
-        let mut effects = Effects::default();
-        let Role::Leader(leading) = &mut self.role else {
+    ) -> Result<PartitionEffects, ResponseError> {
+        let mut effects = PartitionEffects::default();
+        let ReplicaRole::Leader(leading) = &mut self.role else {
             return Err(ResponseError::NotLeaderOrFollower);
         };
-        let end = leading.ends.end;
+        let end = leading.local_end_offsets.log_end;
         let Some(known) = leading.followers.get_mut(&follower) else {
             return Err(ResponseError::NotLeaderOrFollower);
         };
-        if (broker_epoch, offset) < (known.broker_epoch, known.end) {
+        if (broker_epoch, offset) < (known.broker_epoch, known.end_offset) {
             // This fetch was delayed and is older than one already handled.
             return Ok(effects);
         }
@@ -392,10 +399,10 @@ impl Partition {
             known.last_caught_up = known.last_caught_up.max(known.last_fetch.0);
         }
         known.last_fetch = (now, end);
-        if known.end != offset {
+        if known.end_offset != offset {
             let in_sync = leading.isr.contains(&follower);
-            effects.acknowledged = Some((known.end, offset, in_sync));
-            known.end = offset;
+            effects.follower_ack = Some((known.end_offset, offset, in_sync));
+            known.end_offset = offset;
             self.advance_watermark(&mut effects);
         }
         self.maybe_expand_isr(follower, &mut effects);
@@ -404,15 +411,16 @@ impl Partition {
 
     /// Proposes adding `follower` to the ISR if it has reached both the high watermark and the
     /// epoch start offset.
-    fn maybe_expand_isr(&mut self, follower: i32, effects: &mut Effects) {
-        let watermark = self.watermark;
-        let early = self.rules.plants.joins_isr_early;
-        let Role::Leader(leading) = &mut self.role else { return };
-        let can_join = !leading.isr.contains(&follower) && !leading.fenced.contains(&follower);
+    fn maybe_expand_isr(&mut self, follower: i32, effects: &mut PartitionEffects) {
+        let watermark = self.high_watermark;
+        let early = self.rules.injected_bugs.joins_isr_early;
+        let ReplicaRole::Leader(leading) = &mut self.role else { return };
+        let can_join =
+            !leading.isr.contains(&follower) && !leading.fenced_replicas.contains(&follower);
         if !can_join || leading.pending_isr.is_some() {
             return;
         }
-        let end = leading.followers[&follower].end;
+        let end = leading.followers[&follower].end_offset;
         if early || (end >= watermark && end >= leading.epoch_start_offset) {
             let mut isr = leading.isr.clone();
             isr.push(follower);
@@ -422,20 +430,20 @@ impl Partition {
     }
 
     /// Proposes removing followers from the ISR that have lagged for longer than `lag_max`.
-    pub(crate) fn maybe_shrink_isr(&mut self, now: Mono) -> Effects {
-        let mut effects = Effects::default();
-        let me = self.rules.me;
-        let lag_max = self.rules.lag_max;
-        let Role::Leader(leading) = &mut self.role else { return effects };
+    pub(crate) fn maybe_shrink_isr(&mut self, now: Mono) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
+        let me = self.rules.broker_id;
+        let lag_max = self.rules.follower_lag_max;
+        let ReplicaRole::Leader(leading) = &mut self.role else { return effects };
         if leading.pending_isr.is_some() {
             return effects;
         }
-        let end = leading.ends.end;
+        let end = leading.local_end_offsets.log_end;
         let lags = |id: &i32| {
             leading
                 .followers
                 .get(id)
-                .is_some_and(|f| f.end < end && now.since(f.last_caught_up) > lag_max)
+                .is_some_and(|f| f.end_offset < end && now.since(f.last_caught_up) > lag_max)
         };
         let isr: Vec<i32> =
             leading.isr.iter().copied().filter(|id| *id == me || !lags(id)).collect();
@@ -445,11 +453,11 @@ impl Partition {
         effects
     }
 
-    fn propose_isr(&mut self, isr: Vec<i32>, effects: &mut Effects) {
-        let locally = self.rules.plants.isr_shrunk_locally;
-        let place = self.place.clone();
-        let epoch = self.epoch;
-        let Role::Leader(leading) = &mut self.role else { return };
+    fn propose_isr(&mut self, isr: Vec<i32>, effects: &mut PartitionEffects) {
+        let locally = self.rules.injected_bugs.isr_shrunk_locally;
+        let place = self.id.clone();
+        let epoch = self.leader_epoch;
+        let ReplicaRole::Leader(leading) = &mut self.role else { return };
         let shrinks = isr.len() < leading.isr.len();
         effects.events.push(Event::IsrAsked { place, epoch, isr: isr.clone() });
         leading.pending_isr = Some(isr.clone());
@@ -468,27 +476,27 @@ impl Partition {
         epoch: i32,
         isr: Vec<i32>,
         partition_epoch: i32,
-    ) -> Effects {
-        let mut effects = Effects::default();
-        if epoch == self.epoch && partition_epoch > self.partition_epoch {
+    ) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
+        if epoch == self.leader_epoch && partition_epoch > self.partition_epoch {
             self.apply_isr(isr, partition_epoch, &mut effects);
         }
         effects
     }
 
-    fn apply_isr(&mut self, isr: Vec<i32>, partition_epoch: i32, effects: &mut Effects) {
-        let Role::Leader(leading) = &mut self.role else { return };
+    fn apply_isr(&mut self, isr: Vec<i32>, partition_epoch: i32, effects: &mut PartitionEffects) {
+        let ReplicaRole::Leader(leading) = &mut self.role else { return };
         (leading.isr, leading.pending_isr) = (isr.clone(), None);
         self.partition_epoch = partition_epoch;
-        let ends = leading.followers.iter().map(|(id, f)| (*id, f.end)).collect();
+        let ends = leading.followers.iter().map(|(id, f)| (*id, f.end_offset)).collect();
         // Emit the event before advancing, so that it has the high watermark at which the ISR
         // changed.
         effects.events.push(Event::IsrChanged {
-            place: self.place.clone(),
-            epoch: self.epoch,
+            place: self.id.clone(),
+            epoch: self.leader_epoch,
             isr,
             ends,
-            watermark: self.watermark,
+            watermark: self.high_watermark,
         });
         self.advance_watermark(effects);
     }
@@ -500,25 +508,27 @@ impl Partition {
         leader: (i32, i32),
         watermark: i64,
         end: i64,
-    ) -> Effects {
-        let mut effects = Effects::default();
-        if self.accepts_fetch_response(leader.0, leader.1) && watermark.min(end) > self.watermark {
-            self.watermark = watermark.min(end);
+    ) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
+        if self.accepts_fetch_response(leader.0, leader.1)
+            && watermark.min(end) > self.high_watermark
+        {
+            self.high_watermark = watermark.min(end);
             self.emit_watermark(&mut effects);
         }
         effects
     }
 
     /// Advances the high watermark as far as the ISR allows.
-    fn advance_watermark(&mut self, effects: &mut Effects) {
-        let Role::Leader(leading) = &self.role else { return };
-        let end_of = |id: &i32| match *id == self.rules.me {
-            true => leading.ends.durable,
-            false => leading.followers.get(id).map_or(-1, |f| f.end),
+    fn advance_watermark(&mut self, effects: &mut PartitionEffects) {
+        let ReplicaRole::Leader(leading) = &self.role else { return };
+        let end_of = |id: &i32| match *id == self.rules.broker_id {
+            true => leading.local_end_offsets.durable_end,
+            false => leading.followers.get(id).map_or(-1, |f| f.end_offset),
         };
         let pending = leading.pending_isr.iter().flatten();
-        let counted = leading.isr.iter().chain(pending).chain([&self.rules.me]).map(end_of);
-        let reached = match self.rules.plants.watermark_is_furthest {
+        let counted = leading.isr.iter().chain(pending).chain([&self.rules.broker_id]).map(end_of);
+        let reached = match self.rules.injected_bugs.watermark_is_furthest {
             true => counted.max(),
             false => counted.min(),
         };
@@ -528,21 +538,21 @@ impl Partition {
         let held_back = self.rules.watermark_from_metadata && reached <= leading.epoch_start_offset;
         let held_back =
             held_back || (self.rules.strict_min_isr && leading.isr.len() < self.min_isr());
-        if reached > self.watermark && !held_back {
-            self.watermark = reached;
+        if reached > self.high_watermark && !held_back {
+            self.high_watermark = reached;
         }
         if self.exposes_watermark(leading) {
             self.emit_watermark(effects);
         }
     }
 
-    fn emit_watermark(&mut self, effects: &mut Effects) {
-        if self.emitted_watermark != Some(self.watermark) {
-            self.emitted_watermark = Some(self.watermark);
+    fn emit_watermark(&mut self, effects: &mut PartitionEffects) {
+        if self.emitted_watermark != Some(self.high_watermark) {
+            self.emitted_watermark = Some(self.high_watermark);
             effects.events.push(Event::Watermark {
-                place: self.place.clone(),
-                epoch: self.epoch,
-                end: self.watermark,
+                place: self.id.clone(),
+                epoch: self.leader_epoch,
+                end: self.high_watermark,
                 leads: self.is_leader(),
             });
         }

@@ -5,22 +5,22 @@ use proptest::prelude::*;
 use std::time::Duration;
 
 use super::*;
-use crate::rules::Plants;
+use crate::rules::InjectedBugs;
 
-pub(super) fn rules() -> ReplicationRules {
+pub(super) fn default_rules() -> ReplicationRules {
     ReplicationRules {
-        me: 1,
+        broker_id: 1,
         min_isr: 2,
-        lag_max: Duration::from_secs(10),
+        follower_lag_max: Duration::from_secs(10),
         strict_min_isr: false,
         watermark_from_metadata: false,
-        two_without_self: false,
-        register_after: false,
-        plants: Plants::default(),
+        needs_two_followers: false,
+        registers_waiter_late: false,
+        injected_bugs: InjectedBugs::default(),
     }
 }
 
-const ALL: &[i32] = &[1, 2, 3];
+const ALL_REPLICAS: &[i32] = &[1, 2, 3];
 
 pub(super) fn partition_state(
     leader: i32,
@@ -28,28 +28,28 @@ pub(super) fn partition_state(
     partition_epoch: i32,
     isr: &[i32],
 ) -> PartitionState {
-    let replicas = ALL.to_vec();
+    let replicas = ALL_REPLICAS.to_vec();
     let isr = isr.to_vec();
     let none = PartitionState::default();
     PartitionState { replicas, isr, leader, leader_epoch, partition_epoch, ..none }
 }
 
-fn at(ms: u64) -> Mono {
+fn mono_from_ms(ms: u64) -> Mono {
     Mono(ms * 1_000_000)
 }
 
-fn leader_with(rules: ReplicationRules, isr: &[i32], end: i64) -> Partition {
+fn leader_with_rules(rules: ReplicationRules, isr: &[i32], log_end: i64) -> Partition {
     let mut partition = Partition::new(PartitionId::new("t", 0), rules, 0);
-    partition.update(
+    partition.apply_metadata(
         (&partition_state(1, 5, 7, isr), &[]),
-        EndOffsets { end, durable: end },
-        at(0),
+        EndOffsets { log_end, durable_end: log_end },
+        mono_from_ms(0),
     );
     partition
 }
 
-fn leader(isr: &[i32], end: i64) -> Partition {
-    leader_with(rules(), isr, end)
+fn leader_partition(isr: &[i32], end: i64) -> Partition {
+    leader_with_rules(default_rules(), isr, end)
 }
 
 /// Appends up to `end` and makes it durable.
@@ -58,73 +58,73 @@ fn append_durably(partition: &mut Partition, end: i64) {
     partition.on_fsync(end);
 }
 
-fn event_names(effects: &Effects) -> Vec<&'static str> {
+fn event_names(effects: &PartitionEffects) -> Vec<&'static str> {
     effects.events.iter().map(host::Event::word).collect()
 }
 
 #[test]
 fn watermark_is_minimum_end_offset_of_isr() {
-    let mut partition = leader(ALL, 0);
+    let mut partition = leader_partition(ALL_REPLICAS, 0);
     append_durably(&mut partition, 10);
-    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
-    assert_eq!(partition.visible_end(), Ok(0));
-    let effects = partition.on_follower_fetch((3, 1), 4, at(1)).unwrap();
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
+    assert_eq!(partition.consumer_fetch_limit(), Ok(0));
+    let effects = partition.on_follower_fetch((3, 1), 4, mono_from_ms(1)).unwrap();
     assert_eq!(event_names(&effects), ["watermark"]);
-    assert_eq!((partition.visible_end(), partition.replicated()), (Ok(4), 4));
-    assert_eq!(effects.acknowledged, Some((-1, 4, true)));
+    assert_eq!((partition.consumer_fetch_limit(), partition.replicated_offset()), (Ok(4), 4));
+    assert_eq!(effects.follower_ack, Some((-1, 4, true)));
 }
 
 #[test]
 fn leader_log_counts_only_up_to_durable_offset() {
-    let mut partition = leader(ALL, 0);
+    let mut partition = leader_partition(ALL_REPLICAS, 0);
     partition.on_append(10);
-    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
-    partition.on_follower_fetch((3, 1), 10, at(1)).unwrap();
-    assert_eq!(partition.visible_end(), Ok(0));
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
+    partition.on_follower_fetch((3, 1), 10, mono_from_ms(1)).unwrap();
+    assert_eq!(partition.consumer_fetch_limit(), Ok(0));
     partition.on_fsync(7);
-    assert_eq!((partition.visible_end(), partition.durable()), (Ok(7), 7));
+    assert_eq!((partition.consumer_fetch_limit(), partition.durable_offset()), (Ok(7), 7));
 }
 
 #[test]
 fn new_leader_hides_watermark_until_epoch_start_offset() {
-    let mut partition = leader(ALL, 10);
-    assert_eq!(partition.visible_end(), Err(ResponseError::OffsetNotAvailable));
-    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
-    assert!(partition.on_follower_fetch((3, 1), 9, at(1)).unwrap().events.is_empty());
-    assert_eq!(partition.visible_end(), Err(ResponseError::OffsetNotAvailable));
+    let mut partition = leader_partition(ALL_REPLICAS, 10);
+    assert_eq!(partition.consumer_fetch_limit(), Err(ResponseError::OffsetNotAvailable));
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
+    assert!(partition.on_follower_fetch((3, 1), 9, mono_from_ms(1)).unwrap().events.is_empty());
+    assert_eq!(partition.consumer_fetch_limit(), Err(ResponseError::OffsetNotAvailable));
     assert_eq!(
-        event_names(&partition.on_follower_fetch((3, 1), 10, at(2)).unwrap()),
+        event_names(&partition.on_follower_fetch((3, 1), 10, mono_from_ms(2)).unwrap()),
         ["watermark"]
     );
-    assert_eq!(partition.visible_end(), Ok(10));
+    assert_eq!(partition.consumer_fetch_limit(), Ok(10));
 }
 
 #[test]
 fn watermark_from_metadata_is_exposed_immediately() {
-    let rules = ReplicationRules { watermark_from_metadata: true, ..rules() };
-    let mut partition = leader_with(rules, &[1], 10);
+    let rules = ReplicationRules { watermark_from_metadata: true, ..default_rules() };
+    let mut partition = leader_with_rules(rules, &[1], 10);
     assert_eq!(
-        partition.visible_end(),
+        partition.consumer_fetch_limit(),
         Ok(0),
         "records past the metadata's watermark are hidden from consumers"
     );
     partition.on_fsync(10);
-    assert_eq!(partition.visible_end(), Ok(0));
+    assert_eq!(partition.consumer_fetch_limit(), Ok(0));
     append_durably(&mut partition, 11);
-    assert_eq!(partition.visible_end(), Ok(11));
+    assert_eq!(partition.consumer_fetch_limit(), Ok(11));
 }
 
 #[test]
 fn requests_with_wrong_leader_epoch_are_rejected() {
-    let mut partition = leader(ALL, 0);
+    let mut partition = leader_partition(ALL_REPLICAS, 0);
     assert_eq!(partition.check_leader_epoch(-1), Ok(()));
     assert_eq!(partition.check_leader_epoch(5), Ok(()));
     assert_eq!(partition.check_leader_epoch(4), Err(ResponseError::FencedLeaderEpoch));
     assert_eq!(partition.check_leader_epoch(6), Err(ResponseError::UnknownLeaderEpoch));
-    let effects = partition.update(
-        (&partition_state(2, 6, 8, ALL), &[]),
-        EndOffsets { end: 0, durable: 0 },
-        at(1),
+    let effects = partition.apply_metadata(
+        (&partition_state(2, 6, 8, ALL_REPLICAS), &[]),
+        EndOffsets { log_end: 0, durable_end: 0 },
+        mono_from_ms(1),
     );
     assert_eq!(event_names(&effects), ["leader_ends", "follower_begins"]);
     assert!(
@@ -133,147 +133,163 @@ fn requests_with_wrong_leader_epoch_are_rejected() {
             && !partition.accepts_fetch_response(2, 5)
     );
     assert_eq!(partition.check_leader_epoch(6), Err(ResponseError::NotLeaderOrFollower));
-    let late = partition.update(
-        (&partition_state(1, 5, 7, ALL), &[]),
-        EndOffsets { end: 0, durable: 0 },
-        at(2),
+    let late = partition.apply_metadata(
+        (&partition_state(1, 5, 7, ALL_REPLICAS), &[]),
+        EndOffsets { log_end: 0, durable_end: 0 },
+        mono_from_ms(2),
     );
     assert!(late.events.is_empty() && !partition.is_leader(), "stale metadata is ignored");
 }
 
 #[test]
 fn lagging_follower_counts_until_controller_confirms_shrink() {
-    let mut partition = leader(ALL, 0);
-    partition.on_follower_fetch((2, 1), 0, at(0)).unwrap();
-    partition.on_follower_fetch((3, 1), 0, at(0)).unwrap();
+    let mut partition = leader_partition(ALL_REPLICAS, 0);
+    partition.on_follower_fetch((2, 1), 0, mono_from_ms(0)).unwrap();
+    partition.on_follower_fetch((3, 1), 0, mono_from_ms(0)).unwrap();
     assert!(
-        partition.maybe_shrink_isr(at(20_000)).isr_proposal.is_none(),
+        partition.maybe_shrink_isr(mono_from_ms(20_000)).isr_proposal.is_none(),
         "a caught-up follower is not lagging"
     );
     append_durably(&mut partition, 10);
-    partition.on_follower_fetch((2, 1), 10, at(9_000)).unwrap();
-    assert!(partition.maybe_shrink_isr(at(9_000)).isr_proposal.is_none());
-    let proposal = partition.maybe_shrink_isr(at(10_001)).isr_proposal.unwrap();
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(9_000)).unwrap();
+    assert!(partition.maybe_shrink_isr(mono_from_ms(9_000)).isr_proposal.is_none());
+    let proposal = partition.maybe_shrink_isr(mono_from_ms(10_001)).isr_proposal.unwrap();
     assert_eq!(proposal, IsrProposal { leader_epoch: 5, partition_epoch: 7, isr: vec![1, 2] });
-    assert_eq!(partition.visible_end(), Ok(0), "the ISR shrink is not confirmed yet");
+    assert_eq!(partition.consumer_fetch_limit(), Ok(0), "the ISR shrink is not confirmed yet");
     assert!(
-        partition.maybe_shrink_isr(at(11_000)).isr_proposal.is_none(),
+        partition.maybe_shrink_isr(mono_from_ms(11_000)).isr_proposal.is_none(),
         "only one ISR proposal is in flight"
     );
     let effects = partition.on_isr_confirmed(5, vec![1, 2], 8);
     assert_eq!(event_names(&effects), ["isr_changed", "watermark"]);
-    assert_eq!((partition.visible_end(), partition.isr_size_and_min()), (Ok(10), (2, 2)));
+    assert_eq!((partition.consumer_fetch_limit(), partition.isr_size_and_min()), (Ok(10), (2, 2)));
 }
 
 #[test]
 fn joining_follower_counts_once_proposed() {
-    let mut partition = leader(&[1, 2], 0);
+    let mut partition = leader_partition(&[1, 2], 0);
     append_durably(&mut partition, 10);
-    partition.on_follower_fetch((2, 1), 8, at(1)).unwrap();
+    partition.on_follower_fetch((2, 1), 8, mono_from_ms(1)).unwrap();
     assert!(
-        partition.on_follower_fetch((3, 1), 7, at(1)).unwrap().isr_proposal.is_none(),
+        partition.on_follower_fetch((3, 1), 7, mono_from_ms(1)).unwrap().isr_proposal.is_none(),
         "broker 3 is below the high watermark of 8"
     );
-    let proposal = partition.on_follower_fetch((3, 1), 8, at(2)).unwrap().isr_proposal.unwrap();
-    assert_eq!(proposal.isr, ALL);
-    partition.on_follower_fetch((2, 1), 10, at(3)).unwrap();
+    let proposal =
+        partition.on_follower_fetch((3, 1), 8, mono_from_ms(2)).unwrap().isr_proposal.unwrap();
+    assert_eq!(proposal.isr, ALL_REPLICAS);
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(3)).unwrap();
     assert_eq!(
-        partition.visible_end(),
+        partition.consumer_fetch_limit(),
         Ok(8),
         "broker 3 already counts towards the high watermark"
     );
     partition.on_isr_confirmed(5, vec![1, 2], 8);
     assert_eq!(
-        partition.visible_end(),
+        partition.consumer_fetch_limit(),
         Ok(10),
         "broker 3 stops counting once a newer ISR excludes it"
     );
-    assert!(partition.on_follower_fetch((3, 1), 9, at(4)).unwrap().isr_proposal.is_none());
-    partition.update(
+    assert!(
+        partition.on_follower_fetch((3, 1), 9, mono_from_ms(4)).unwrap().isr_proposal.is_none()
+    );
+    partition.apply_metadata(
         (&partition_state(1, 5, 7, &[1, 2]), &[3]),
-        EndOffsets { end: 10, durable: 10 },
-        at(5),
+        EndOffsets { log_end: 10, durable_end: 10 },
+        mono_from_ms(5),
     );
     assert!(
-        partition.on_follower_fetch((3, 1), 10, at(6)).unwrap().isr_proposal.is_none(),
+        partition.on_follower_fetch((3, 1), 10, mono_from_ms(6)).unwrap().isr_proposal.is_none(),
         "a fenced broker cannot join the ISR"
     );
 }
 
 #[test]
 fn acks_all_requires_min_isr() {
-    assert!(leader(&[1, 2], 0).has_min_isr());
-    assert!(!leader(&[1], 0).has_min_isr());
-    let mut alone = Partition::new(PartitionId::new("t", 0), rules(), 0);
+    assert!(leader_partition(&[1, 2], 0).has_min_isr());
+    assert!(!leader_partition(&[1], 0).has_min_isr());
+    let mut alone = Partition::new(PartitionId::new("t", 0), default_rules(), 0);
     let said = PartitionState { replicas: vec![1], ..partition_state(1, 0, 0, &[1]) };
-    alone.update((&said, &[]), EndOffsets { end: 0, durable: 0 }, at(0));
+    alone.apply_metadata((&said, &[]), EndOffsets { log_end: 0, durable_end: 0 }, mono_from_ms(0));
     assert!(alone.has_min_isr(), "the minimum ISR size is capped at the replica count");
 }
 
 #[test]
 fn two_without_self_waits_for_two_followers() {
-    let mut partition =
-        leader_with(ReplicationRules { two_without_self: true, ..rules() }, &[1, 2], 0);
+    let mut partition = leader_with_rules(
+        ReplicationRules { needs_two_followers: true, ..default_rules() },
+        &[1, 2],
+        0,
+    );
     append_durably(&mut partition, 10);
-    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
-    assert_eq!((partition.replicated(), partition.visible_end()), (-1, Ok(10)));
-    partition.on_follower_fetch((3, 1), 6, at(1)).unwrap();
-    assert_eq!(partition.replicated(), 6);
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
+    assert_eq!((partition.replicated_offset(), partition.consumer_fetch_limit()), (-1, Ok(10)));
+    partition.on_follower_fetch((3, 1), 6, mono_from_ms(1)).unwrap();
+    assert_eq!(partition.replicated_offset(), 6);
 }
 
 #[test]
 fn injected_bugs_behave_as_described() {
-    let with_bugs = |plants| leader_with(ReplicationRules { plants, ..rules() }, ALL, 0);
+    let with_bugs = |injected_bugs| {
+        leader_with_rules(ReplicationRules { injected_bugs, ..default_rules() }, ALL_REPLICAS, 0)
+    };
     let grown = |mut partition: Partition| {
         partition.on_append(10);
         partition.on_fsync(9);
-        partition.on_follower_fetch((2, 1), 8, at(1)).unwrap();
+        partition.on_follower_fetch((2, 1), 8, mono_from_ms(1)).unwrap();
         partition
     };
-    let none = Plants::default();
-    let partition = grown(with_bugs(Plants { all_means_min_isr: true, ..none }));
-    assert_eq!((partition.replicated(), partition.visible_end()), (8, Ok(0)));
-    let partition = grown(with_bugs(Plants { watermark_is_furthest: true, ..none }));
-    assert_eq!(partition.visible_end(), Ok(9));
-    let partition = grown(with_bugs(Plants { fetch_beyond_watermark: true, ..none }));
-    assert_eq!(partition.visible_end(), Ok(10));
-    let mut partition = grown(with_bugs(Plants { isr_shrunk_locally: true, ..none }));
-    assert!(partition.maybe_shrink_isr(at(30_000)).isr_proposal.is_some());
-    assert_eq!(partition.visible_end(), Ok(9));
-    let partition = with_bugs(Plants { epoch_unchecked: true, ..none });
+    let none = InjectedBugs::default();
+    let partition = grown(with_bugs(InjectedBugs { all_means_min_isr: true, ..none }));
+    assert_eq!((partition.replicated_offset(), partition.consumer_fetch_limit()), (8, Ok(0)));
+    let partition = grown(with_bugs(InjectedBugs { watermark_is_furthest: true, ..none }));
+    assert_eq!(partition.consumer_fetch_limit(), Ok(9));
+    let partition = grown(with_bugs(InjectedBugs { fetch_beyond_watermark: true, ..none }));
+    assert_eq!(partition.consumer_fetch_limit(), Ok(10));
+    let mut partition = grown(with_bugs(InjectedBugs { isr_shrunk_locally: true, ..none }));
+    assert!(partition.maybe_shrink_isr(mono_from_ms(30_000)).isr_proposal.is_some());
+    assert_eq!(partition.consumer_fetch_limit(), Ok(9));
+    let partition = with_bugs(InjectedBugs { epoch_unchecked: true, ..none });
     assert_eq!(
         (partition.check_leader_epoch(4), partition.check_leader_epoch(6)),
         (Ok(()), Ok(()))
     );
-    let early = ReplicationRules { plants: Plants { joins_isr_early: true, ..none }, ..rules() };
-    let mut partition = leader_with(early, &[1], 0);
+    let early = ReplicationRules {
+        injected_bugs: InjectedBugs { joins_isr_early: true, ..none },
+        ..default_rules()
+    };
+    let mut partition = leader_with_rules(early, &[1], 0);
     append_durably(&mut partition, 10);
-    assert!(partition.on_follower_fetch((3, 1), 2, at(1)).unwrap().isr_proposal.is_some());
-    let few = ReplicationRules { plants: Plants { min_isr_ignored: true, ..none }, ..rules() };
-    assert!(leader_with(few, &[1], 0).has_min_isr());
+    assert!(
+        partition.on_follower_fetch((3, 1), 2, mono_from_ms(1)).unwrap().isr_proposal.is_some()
+    );
+    let few = ReplicationRules {
+        injected_bugs: InjectedBugs { min_isr_ignored: true, ..none },
+        ..default_rules()
+    };
+    assert!(leader_with_rules(few, &[1], 0).has_min_isr());
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum PartitionTestStep {
     Append(i64),
-    Sync(i64),
-    Fetch(i32, i64),
+    Fsync(i64),
+    FollowerFetch(i32, i64),
     CheckLag,
     /// The controller accepts (`true`) or rejects the pending ISR proposal.
     ControllerResponse(bool),
     /// The broker with this id is elected leader.
-    Elect(i32),
+    ElectLeader(i32),
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn arbitrary_steps() -> impl Strategy<Value = Vec<PartitionTestStep>> {
     let step = prop_oneof![
-        4 => (1i64..5).prop_map(Step::Append),
-        4 => (0i64..5).prop_map(Step::Sync),
-        8 => (2i32..4, 0i64..6).prop_map(|(who, back)| Step::Fetch(who, back)),
-        1 => Just(Step::CheckLag),
-        2 => Just(Step::ControllerResponse(true)),
-        1 => Just(Step::ControllerResponse(false)),
-        2 => (1i32..3).prop_map(Step::Elect),
+        4 => (1i64..5).prop_map(PartitionTestStep::Append),
+        4 => (0i64..5).prop_map(PartitionTestStep::Fsync),
+        8 => (2i32..4, 0i64..6).prop_map(|(who, back)| PartitionTestStep::FollowerFetch(who, back)),
+        1 => Just(PartitionTestStep::CheckLag),
+        2 => Just(PartitionTestStep::ControllerResponse(true)),
+        1 => Just(PartitionTestStep::ControllerResponse(false)),
+        2 => (1i32..3).prop_map(PartitionTestStep::ElectLeader),
     ];
     prop::collection::vec(step, 1..80)
 }
@@ -284,63 +300,63 @@ proptest! {
     /// consumers does not decrease across epochs either, provided that every leader is elected from
     /// the ISR, as it is here.
     #[test]
-    fn watermark_never_exceeds_isr_minimum(steps in steps()) {
-        let mut partition = leader(ALL, 0);
-        let mut isr = ALL.to_vec();
+    fn watermark_never_exceeds_isr_minimum(steps in arbitrary_steps()) {
+        let mut partition = leader_partition(ALL_REPLICAS, 0);
+        let mut isr = ALL_REPLICAS.to_vec();
         let mut epoch = 5;
         let mut version = 7;
-        let mut end = 0i64;
-        let mut durable = 0i64;
+        let mut log_end = 0i64;
+        let mut durable_end = 0i64;
         let mut ends = [0i64; 4];
         let mut asked = None::<IsrProposal>;
         let mut shown = 0i64;
         let mut now = 0u64;
         for step in steps {
             now += 3_000;
-            let before = (partition.epoch(), partition.watermark());
+            let before = (partition.leader_epoch(), partition.high_watermark());
             let effects = match step {
-                Step::Append(n) if partition.is_leader() => {
-                    end += n;
-                    partition.on_append(end);
-                    Effects::default()
+                PartitionTestStep::Append(n) if partition.is_leader() => {
+                    log_end += n;
+                    partition.on_append(log_end);
+                    PartitionEffects::default()
                 }
-                Step::Append(_) => Effects::default(),
-                Step::Sync(back) => {
-                    durable = durable.max(end - back);
-                    partition.on_fsync(durable)
+                PartitionTestStep::Append(_) => PartitionEffects::default(),
+                PartitionTestStep::Fsync(back) => {
+                    durable_end = durable_end.max(log_end - back);
+                    partition.on_fsync(durable_end)
                 }
-                Step::Fetch(who, back) if partition.is_leader() => {
+                PartitionTestStep::FollowerFetch(who, back) if partition.is_leader() => {
                     let at_least = ends[who as usize];
-                    let offset = at_least.max(end - back);
+                    let offset = at_least.max(log_end - back);
                     ends[who as usize] = offset;
-                    partition.on_follower_fetch((who, 1), offset, at(now)).unwrap()
+                    partition.on_follower_fetch((who, 1), offset, mono_from_ms(now)).unwrap()
                 }
-                Step::Fetch(..) => Effects::default(),
-                Step::CheckLag => partition.maybe_shrink_isr(at(now)),
-                Step::ControllerResponse(agrees) => match asked.take() {
+                PartitionTestStep::FollowerFetch(..) => PartitionEffects::default(),
+                PartitionTestStep::CheckLag => partition.maybe_shrink_isr(mono_from_ms(now)),
+                PartitionTestStep::ControllerResponse(agrees) => match asked.take() {
                     Some(ask) => {
                         version += 1;
                         isr = if agrees { ask.isr } else { isr };
                         partition.on_isr_confirmed(ask.leader_epoch, isr.clone(), version)
                     }
-                    None => Effects::default(),
+                    None => PartitionEffects::default(),
                 },
-                Step::Elect(leader) => {
+                PartitionTestStep::ElectLeader(leader) => {
                     (epoch, version, asked) = (epoch + 1, version + 1, None);
-                    let ends = EndOffsets { end, durable };
-                    partition.update((&partition_state(leader, epoch, version, &isr), &[]), ends, at(now))
+                    let ends = EndOffsets { log_end, durable_end };
+                    partition.apply_metadata((&partition_state(leader, epoch, version, &isr), &[]), ends, mono_from_ms(now))
                 }
             };
             if let Some(ask) = effects.isr_proposal {
                 prop_assert!(ask.isr.contains(&1) && asked.is_none());
                 asked = Some(ask);
             }
-            let least = isr.iter().map(|id| if *id == 1 { durable } else { ends[*id as usize] });
-            prop_assert!(partition.watermark() <= least.min().unwrap());
-            if before.0 == partition.epoch() {
-                prop_assert!(partition.watermark() >= before.1);
+            let least = isr.iter().map(|id| if *id == 1 { durable_end } else { ends[*id as usize] });
+            prop_assert!(partition.high_watermark() <= least.min().unwrap());
+            if before.0 == partition.leader_epoch() {
+                prop_assert!(partition.high_watermark() >= before.1);
             }
-            if let Ok(visible) = partition.visible_end() {
+            if let Ok(visible) = partition.consumer_fetch_limit() {
                 prop_assert!(visible >= shown, "visible offset went back to {visible} from {shown}");
                 shown = visible;
             }
@@ -350,33 +366,33 @@ proptest! {
 
 #[test]
 fn delayed_fetch_is_ignored_unless_follower_restarted() {
-    let mut partition = leader(&[1, 2], 0);
+    let mut partition = leader_partition(&[1, 2], 0);
     append_durably(&mut partition, 10);
-    partition.on_follower_fetch((2, 1), 10, at(1)).unwrap();
-    assert_eq!(partition.replicated(), 10);
-    let effects = partition.on_follower_fetch((2, 1), 4, at(2)).unwrap();
-    assert!(effects.acknowledged.is_none() && effects.isr_proposal.is_none());
-    let effects = partition.on_follower_fetch((2, 5), 4, at(3)).unwrap();
-    assert_eq!(effects.acknowledged, Some((10, 4, true)), "the restarted follower lost records");
-    let effects = partition.on_follower_fetch((2, 1), 10, at(4)).unwrap();
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
+    assert_eq!(partition.replicated_offset(), 10);
+    let effects = partition.on_follower_fetch((2, 1), 4, mono_from_ms(2)).unwrap();
+    assert!(effects.follower_ack.is_none() && effects.isr_proposal.is_none());
+    let effects = partition.on_follower_fetch((2, 5), 4, mono_from_ms(3)).unwrap();
+    assert_eq!(effects.follower_ack, Some((10, 4, true)), "the restarted follower lost records");
+    let effects = partition.on_follower_fetch((2, 1), 10, mono_from_ms(4)).unwrap();
     assert!(
-        effects.acknowledged.is_none() && effects.isr_proposal.is_none(),
+        effects.follower_ack.is_none() && effects.isr_proposal.is_none(),
         "a fetch from before the restart is ignored"
     );
 }
 
 #[test]
 fn follower_accepts_watermark_only_from_current_leader_and_epoch() {
-    let mut partition = leader(ALL, 0);
-    partition.update(
-        (&partition_state(2, 6, 8, ALL), &[]),
-        EndOffsets { end: 10, durable: 10 },
-        at(1),
+    let mut partition = leader_partition(ALL_REPLICAS, 0);
+    partition.apply_metadata(
+        (&partition_state(2, 6, 8, ALL_REPLICAS), &[]),
+        EndOffsets { log_end: 10, durable_end: 10 },
+        mono_from_ms(1),
     );
     for sender in [(2, 5), (3, 6)] {
         partition.on_leader_watermark(sender, 9, 10);
-        assert_eq!(partition.watermark(), 0);
+        assert_eq!(partition.high_watermark(), 0);
     }
     partition.on_leader_watermark((2, 6), 9, 10);
-    assert_eq!(partition.watermark(), 9);
+    assert_eq!(partition.high_watermark(), 9);
 }

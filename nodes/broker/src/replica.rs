@@ -15,51 +15,53 @@ use host::{Host, Members, Mono, Mutex, Thread, Work};
 use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 
-use crate::batch::{Batch, Limits};
-use crate::config::Own;
-use crate::control::{Control, Image, PartitionState, Settings};
+use crate::batch::{RecordBatch, SizeLimits};
+use crate::config::BrokerSettings;
+use crate::control::{ControlPlane, MetadataImage, PartitionState, TopicOverrides};
 use crate::event::BrokerEvent as Event;
-use crate::hot_log::HotLog;
-use crate::log::{AppendError, CacheBudget, Log, Policy, Progress};
-use crate::partition::{Effects, EndOffsets, IsrProposal, Partition};
+use crate::hot_log::HotPathLogger;
+use crate::log::{AppendError, CacheBudget, LogNotification, LogPolicy, PartitionLog};
+use crate::partition::{EndOffsets, IsrProposal, Partition, PartitionEffects};
 use crate::place::PartitionId;
-use crate::retention::Retention;
+use crate::retention::RetentionWatchList;
 use crate::rules::ReplicationRules;
-use crate::waits::{PendingProduce, WaitCondition, WaitOutcome, WaiterKey, Waits};
+use crate::waits::{
+    PendingProduce, ProduceWaitCondition, ProduceWaitOutcome, ProduceWaiterKey, WaitingRequests,
+};
 
 /// Delay before retrying an ISR proposal that the controller neither accepted nor rejected.
 const ISR_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-struct State {
+struct ReplicaState {
     partition: Partition,
-    waits: Waits,
+    waiting_requests: WaitingRequests,
 }
 
 /// State shared by all replicas of a broker.
 pub(crate) struct ReplicaContext {
     pub(crate) host: Host,
     pub(crate) members: Members,
-    pub(crate) control: Control,
+    pub(crate) control_plane: ControlPlane,
     pub(crate) rules: ReplicationRules,
-    pub(crate) hot: HotLog,
+    pub(crate) hot_log: HotPathLogger,
     /// The cache of recent batches, shared by all logs.
-    pub(crate) recent: CacheBudget,
+    pub(crate) cache_budget: CacheBudget,
     /// The thread that sends requests to the controller and handles log notifications.
     pub(crate) thread: Thread,
     /// The first log failure. `failure_signal` is notified when it is set.
-    pub(crate) failure: Mutex<Option<io::Error>>,
+    pub(crate) first_log_failure: Mutex<Option<io::Error>>,
     pub(crate) failure_signal: Notify,
-    pub(crate) retention: Retention,
+    pub(crate) retention: RetentionWatchList,
 }
 
 /// This broker's replica of a partition.
 pub(crate) struct Replica {
-    pub(crate) place: PartitionId,
-    pub(crate) log: Log,
-    common: Arc<ReplicaContext>,
-    me: Weak<Replica>,
-    state: Mutex<State>,
-    limits: Mutex<Limits>,
+    pub(crate) partition_id: PartitionId,
+    pub(crate) log: PartitionLog,
+    context: Arc<ReplicaContext>,
+    weak_self: Weak<Replica>,
+    state: Mutex<ReplicaState>,
+    size_limits: Mutex<SizeLimits>,
     role_lock: RwLock<()>,
     /// Notified when a follower's log start offset changes.
     log_start_changed: Notify,
@@ -68,10 +70,10 @@ pub(crate) struct Replica {
 /// The leader epoch and offsets of an appended batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendedBatch {
-    pub(crate) epoch: i32,
-    pub(crate) first: i64,
-    pub(crate) last: i64,
-    pub(crate) duplicate: bool,
+    pub(crate) leader_epoch: i32,
+    pub(crate) first_offset: i64,
+    pub(crate) last_offset: i64,
+    pub(crate) is_duplicate: bool,
 }
 
 /// The result of looking up a fetch offset.
@@ -82,16 +84,16 @@ pub(crate) enum FetchLookup {
     /// The follower's log diverges from the leader's. Holds the latest epoch that both may share,
     /// and its end offset.
     Diverging(i32, i64),
-    /// Records below offset `before` can be read. There may be none.
-    Records { before: i64, watermark: i64, epoch: i32 },
+    /// Records below offset `end_offset` can be read. There may be none.
+    Readable { end_offset: i64, high_watermark: i64, leader_epoch: i32 },
 }
 
 impl Replica {
     /// Opens a partition's log. The replica serves no requests until the metadata gives it a role.
     pub(crate) async fn open(
         common: &Arc<ReplicaContext>,
-        own: &Own,
-        place: PartitionId,
+        own: &BrokerSettings,
+        partition_id: PartitionId,
     ) -> io::Result<Arc<Replica>> {
         let replica_slot: Arc<OnceLock<Weak<Replica>>> = Arc::default();
         let callback_slot = replica_slot.clone();
@@ -100,23 +102,30 @@ impl Replica {
                 replica.on_log_progress(progress);
             }
         });
-        let log = Log::open(&common.host, &place, own, (&common.hot, &common.recent), on_progress)
-            .await?;
-        let partition = Partition::new(place.clone(), common.rules, log.start());
-        let state = Mutex::new(State { partition, waits: Waits::default() });
-        let common = common.clone();
+        let log = PartitionLog::open(
+            &common.host,
+            &partition_id,
+            own,
+            (&common.hot_log, &common.cache_budget),
+            on_progress,
+        )
+        .await?;
+        let partition = Partition::new(partition_id.clone(), common.rules, log.start_offset());
+        let state =
+            Mutex::new(ReplicaState { partition, waiting_requests: WaitingRequests::default() });
+        let context = common.clone();
         let gate = RwLock::new(());
-        let limits = Mutex::new(Limits::of(own));
+        let size_limits = Mutex::new(SizeLimits::from_settings(own));
         let replica = Arc::new_cyclic(|me: &Weak<Replica>| {
-            let me = me.clone();
+            let weak_self = me.clone();
             let begun = Notify::new();
             Replica {
-                place,
+                partition_id,
                 log,
-                common,
-                me,
+                context,
+                weak_self,
                 state,
-                limits,
+                size_limits,
                 role_lock: gate,
                 log_start_changed: begun,
             }
@@ -128,56 +137,64 @@ impl Replica {
     }
 
     fn rules(&self) -> &ReplicationRules {
-        &self.common.rules
+        &self.context.rules
     }
 
     /// Runs a state change under the lock and applies its effects.
-    fn update_partition(&self, change: impl FnOnce(&mut Partition) -> Effects) {
+    fn update_partition(&self, change: impl FnOnce(&mut Partition) -> PartitionEffects) {
         let mut state = self.state.lock();
         let effects = change(&mut state.partition);
         self.apply_effects(&mut state, effects);
     }
 
-    fn apply_effects(&self, state: &mut State, effects: Effects) {
+    fn apply_effects(&self, state: &mut ReplicaState, effects: PartitionEffects) {
         let role_changed = effects.events.iter().any(|event| {
             matches!(event, Event::LeaderBegins { .. } | Event::FollowerBegins { .. })
         });
         for event in effects.events {
-            self.common.host.emit(event);
+            self.context.host.emit(event);
         }
-        if effects.leadership_lost && !self.rules().plants.wait_outlives_epoch {
-            state.waits.fail_all();
+        if effects.leadership_lost && !self.rules().injected_bugs.wait_outlives_epoch {
+            state.waiting_requests.fail_all_waiters();
         }
         if effects.leadership_lost || role_changed {
-            state.waits.wake_all_watchers();
+            state.waiting_requests.wake_all_watchers();
         }
-        if let Some((from, to, in_sync)) = effects.acknowledged
-            && self.rules().register_after
-            && state.waits.record_ack(from, to, in_sync)
+        if let Some((from, to, in_sync)) = effects.follower_ack
+            && self.rules().registers_waiter_late
+            && state.waiting_requests.record_follower_ack(from, to, in_sync)
         {
-            self.common.host.emit(Event::AckUntracked { place: self.place.clone(), end: to });
+            self.context
+                .host
+                .emit(Event::AckUntracked { place: self.partition_id.clone(), end: to });
         }
         let partition = &state.partition;
-        state.waits.complete_up_to(partition.durable(), partition.replicated());
-        state.waits.wake_ready_watchers(
+        state
+            .waiting_requests
+            .complete_up_to(partition.durable_offset(), partition.replicated_offset());
+        state.waiting_requests.wake_ready_watchers(
             self.follower_fetch_limit(),
-            partition.visible_end().unwrap_or(i64::MIN),
+            partition.consumer_fetch_limit().unwrap_or(i64::MIN),
         );
         if let Some(ask) = effects.isr_proposal {
             self.spawn_isr_proposal(ask);
         }
     }
 
-    fn on_log_progress(&self, progress: Progress) {
+    fn on_log_progress(&self, progress: LogNotification) {
         match progress {
-            Progress::Durable(end) => self.update_partition(|partition| partition.on_fsync(end)),
-            Progress::RetentionEnabled => Retention::watch(&self.common, &self.me),
-            Progress::Failed(kind) => {
+            LogNotification::DurableBefore(end) => {
+                self.update_partition(|partition| partition.on_fsync(end))
+            }
+            LogNotification::RetentionEnabled => {
+                RetentionWatchList::watch(&self.context, &self.weak_self)
+            }
+            LogNotification::Failed(kind) => {
                 let why = self.log.failure().unwrap_or_else(|| kind.into());
-                let mut failed = self.common.failure.lock();
+                let mut failed = self.context.first_log_failure.lock();
                 failed.get_or_insert(why);
                 drop(failed);
-                self.common.failure_signal.notify_one();
+                self.context.failure_signal.notify_one();
             }
         }
     }
@@ -185,9 +202,9 @@ impl Replica {
     /// Spawns a task that sends an ISR proposal until the controller accepts or rejects it, or it
     /// becomes obsolete.
     fn spawn_isr_proposal(&self, ask: IsrProposal) {
-        let Some(replica) = self.me.upgrade() else { return };
+        let Some(replica) = self.weak_self.upgrade() else { return };
         drop(
-            self.common
+            self.context
                 .thread
                 .spawn("isr_ask", async move { replica.send_isr_proposal(ask).await }),
         );
@@ -197,10 +214,11 @@ impl Replica {
         &self,
         IsrProposal { leader_epoch, partition_epoch, isr }: IsrProposal,
     ) {
-        let ReplicaContext { host, control, .. } = &*self.common;
+        let ReplicaContext { host, control_plane, .. } = &*self.context;
         while self.state.lock().partition.has_pending_isr(leader_epoch, partition_epoch) {
-            let result =
-                control.alter_partition(&self.place, leader_epoch, partition_epoch, &isr).await;
+            let result = control_plane
+                .alter_partition(&self.partition_id, leader_epoch, partition_epoch, &isr)
+                .await;
             let code = match result {
                 Ok((isr, version)) => {
                     return self
@@ -235,16 +253,19 @@ impl Replica {
             true => Some(self.role_lock.write().await),
             false => None,
         };
-        let now = self.common.host.now();
+        let now = self.context.host.now();
         self.update_partition(|partition| {
             // Read the offsets under the lock, so that any later fsync is reported to the new role.
-            let ends = EndOffsets { end: self.log.end(), durable: self.log.durable() };
-            partition.update((said, fenced), ends, now)
+            let ends = EndOffsets {
+                log_end: self.log.end_offset(),
+                durable_end: self.log.durable_end_offset(),
+            };
+            partition.apply_metadata((said, fenced), ends, now)
         });
-        if role_changes && self.rules().plants.truncates_to_watermark {
+        if role_changes && self.rules().injected_bugs.truncates_to_watermark {
             let (follows, watermark) =
-                self.with_partition(|p| (p.followed_leader().is_some(), p.watermark()));
-            if follows && watermark > self.log.start() {
+                self.with_partition(|p| (p.followed_leader().is_some(), p.high_watermark()));
+            if follows && watermark > self.log.start_offset() {
                 self.truncate(watermark).await?;
             }
         }
@@ -252,44 +273,44 @@ impl Replica {
     }
 
     /// Stops leading or following before shutdown.
-    pub(crate) async fn retire(&self) {
+    pub(crate) async fn resign_for_shutdown(&self) {
         let _exclusive = self.role_lock.write().await;
-        self.update_partition(Partition::retire);
+        self.update_partition(Partition::resign_for_shutdown);
     }
 
     /// Stops serving requests and closes the log, because the topic was deleted.
-    pub(crate) async fn remove(&self) {
+    pub(crate) async fn close_as_deleted(&self) {
         {
             let _exclusive = self.role_lock.write().await;
-            self.update_partition(Partition::remove);
+            self.update_partition(Partition::mark_deleted);
         }
         self.log.close().await;
     }
 
     /// Applies the topic's current settings.
-    pub(crate) fn apply_settings(&self, settings: &Settings, own: &Own) {
+    pub(crate) fn apply_topic_settings(&self, settings: &TopicOverrides, own: &BrokerSettings) {
         let min_isr = settings.effective_value("min.insync.replicas", own);
         self.state.lock().partition.set_min_isr(usize::try_from(min_isr).unwrap_or(1));
         let max_message_bytes =
             u64::try_from(settings.effective_value("max.message.bytes", own)).unwrap_or(0);
-        *self.limits.lock() = Limits::new(max_message_bytes, own.request_max.0);
+        *self.size_limits.lock() = SizeLimits::new(max_message_bytes, own.request_max.0);
         // A negative value means unlimited.
         let limit = |key| u64::try_from(settings.effective_value(key, own)).ok();
-        self.log.set_policy(Policy {
-            retention: limit("retention.ms").map(Duration::from_millis),
+        self.log.set_policy(LogPolicy {
+            retention_age: limit("retention.ms").map(Duration::from_millis),
             retention_bytes: limit("retention.bytes"),
             segment_bytes: limit("segment.bytes").unwrap_or(own.segment.0),
         });
     }
 
     /// The size limits for produced batches.
-    pub(crate) fn limits(&self) -> Limits {
-        *self.limits.lock()
+    pub(crate) fn size_limits(&self) -> SizeLimits {
+        *self.size_limits.lock()
     }
 
     /// Proposes an ISR shrink if a follower has lagged for too long.
     pub(crate) fn maybe_shrink_isr(&self) {
-        let now = self.common.host.now();
+        let now = self.context.host.now();
         let mut state = self.state.lock();
         let effects = state.partition.maybe_shrink_isr(now);
         if effects.isr_proposal.is_some() {
@@ -304,31 +325,34 @@ impl Replica {
         &self,
         thread: &Thread,
         acks: i16,
-        batch: Batch,
+        batch: RecordBatch,
     ) -> Result<AppendedBatch, (ResponseError, &'static str)> {
         // Wait before taking the role lock, so that backpressure on a producer cannot delay a role
         // change.
         self.log.wait_for_capacity().await;
         let _shared = self.role_lock.read().await;
-        let epoch = {
+        let leader_epoch = {
             let partition = &self.state.lock().partition;
             partition.check_leader_epoch(-1).map_err(|code| (code, "not_leader"))?;
             if acks < 0 && !partition.has_min_isr() {
                 return Err((ResponseError::NotEnoughReplicas, "not_enough_replicas"));
             }
-            partition.epoch()
+            partition.leader_epoch()
         };
-        let appended =
-            self.log.append(thread, epoch, batch).await.map_err(AppendError::code_and_reason)?;
+        let appended = self
+            .log
+            .append_as_leader(thread, leader_epoch, batch)
+            .await
+            .map_err(AppendError::code_and_reason)?;
         let mut state = self.state.lock();
-        let end = self.log.end();
+        let end = self.log.end_offset();
         state.partition.on_append(end);
-        let visible = state.partition.visible_end().unwrap_or(i64::MIN);
-        state.waits.wake_ready_watchers(self.follower_fetch_limit(), visible);
-        let first = appended.first;
-        let last = appended.last;
-        let repeated = appended.duplicate;
-        Ok(AppendedBatch { epoch, first, last, duplicate: repeated })
+        let visible = state.partition.consumer_fetch_limit().unwrap_or(i64::MIN);
+        state.waiting_requests.wake_ready_watchers(self.follower_fetch_limit(), visible);
+        let first_offset = appended.first;
+        let last_offset = appended.last;
+        let repeated = appended.is_duplicate;
+        Ok(AppendedBatch { leader_epoch, first_offset, last_offset, is_duplicate: repeated })
     }
 
     /// Registers a produce request as waiting for its appended batch. Returns `None` if there is
@@ -339,62 +363,67 @@ impl Replica {
         batch_info: AppendedBatch,
         acks: i16,
         (pending, part): (&Arc<PendingProduce>, usize),
-    ) -> Option<WaiterKey> {
-        let end = batch_info.last + 1;
-        let condition = if acks < 0 { WaitCondition::Replicated } else { WaitCondition::Durable };
+    ) -> Option<ProduceWaiterKey> {
+        let end = batch_info.last_offset + 1;
+        let condition =
+            if acks < 0 { ProduceWaitCondition::Replicated } else { ProduceWaitCondition::Durable };
         let (key, needed) = {
             let mut state = self.state.lock();
-            if !state.partition.is_leader() || state.partition.epoch() != batch_info.epoch {
-                pending.settle(part, WaitOutcome::LeadershipLost);
+            if !state.partition.is_leader()
+                || state.partition.leader_epoch() != batch_info.leader_epoch
+            {
+                pending.settle_partition(part, ProduceWaitOutcome::LeadershipLost);
                 return None;
             }
             let others = state.partition.required_follower_acks();
-            if !self.rules().register_after
-                || condition == WaitCondition::Durable
+            if !self.rules().registers_waiter_late
+                || condition == ProduceWaitCondition::Durable
                 || others.is_none()
             {
-                let durable = state.partition.durable();
-                let replicated = state.partition.replicated();
-                let key = state.waits.register(end, condition, pending, part);
-                state.waits.complete_up_to(durable, replicated);
+                let durable = state.partition.durable_offset();
+                let replicated = state.partition.replicated_offset();
+                let key = state.waiting_requests.register_waiter(end, condition, pending, part);
+                state.waiting_requests.complete_up_to(durable, replicated);
                 return Some(key);
             }
-            (state.waits.reserve(end), others.unwrap_or(0))
+            (state.waiting_requests.reserve_waiter_key(end), others.unwrap_or(0))
         };
-        let condition =
-            WaitCondition::Acknowledged { needed, isr_only: !self.rules().two_without_self };
+        let condition = ProduceWaitCondition::FollowerAcks {
+            needed,
+            isr_only: !self.rules().needs_two_followers,
+        };
         thread.run(Work { kind: "task_spawn", bytes: 0 }, || ()).await;
-        let replica = self.me.upgrade()?;
+        let replica = self.weak_self.upgrade()?;
         let pending = pending.clone();
         let register = async move {
-            replica.state.lock().waits.register_reserved(key, condition, &pending, part);
+            replica.state.lock().waiting_requests.register_reserved(key, condition, &pending, part);
         };
         drop(thread.spawn("note_wait", register));
         Some(key)
     }
 
     /// Removes a waiter that timed out, and emits an event.
-    pub(crate) fn expire_waiter(&self, key: WaiterKey) {
+    pub(crate) fn expire_waiter(&self, key: ProduceWaiterKey) {
         self.cancel_waiter(key);
-        self.common.host.emit(Event::WaitExpired { place: self.place.clone(), end: key.0 });
+        self.context.host.emit(Event::WaitExpired { place: self.partition_id.clone(), end: key.0 });
     }
 
     /// Removes a waiter whose request was dropped.
-    pub(crate) fn cancel_waiter(&self, key: WaiterKey) {
-        self.state.lock().waits.cancel(key);
+    pub(crate) fn cancel_waiter(&self, key: ProduceWaiterKey) {
+        self.state.lock().waiting_requests.cancel_waiter(key);
     }
 
     /// Emits the acknowledgement of a batch. Fails if leadership was lost or, for acks=all, the ISR
     /// has become too small.
-    pub(crate) fn acknowledge(
+    pub(crate) fn acknowledge_batch(
         &self,
         batch_info: AppendedBatch,
         acks: i16,
     ) -> Result<(), (ResponseError, &'static str)> {
         let state = self.state.lock();
         let partition = &state.partition;
-        let leads = partition.is_leader() && partition.epoch() == batch_info.epoch;
-        if !leads && !self.rules().plants.wait_outlives_epoch {
+        let leads = partition.is_leader() && partition.leader_epoch() == batch_info.leader_epoch;
+        if !leads && !self.rules().injected_bugs.wait_outlives_epoch {
             return Err((ResponseError::NotLeaderOrFollower, "leads_no_more"));
         }
         if leads && acks < 0 && !partition.has_min_isr() {
@@ -404,15 +433,15 @@ impl Replica {
             ));
         }
         let (isr, min_isr) = partition.isr_size_and_min();
-        self.common.host.emit(Event::Acked {
-            place: self.place.clone(),
-            epoch: batch_info.epoch,
-            first: batch_info.first,
-            last: batch_info.last,
+        self.context.host.emit(Event::Acked {
+            place: self.partition_id.clone(),
+            epoch: batch_info.leader_epoch,
+            first: batch_info.first_offset,
+            last: batch_info.last_offset,
             acks,
             isr,
             min_isr,
-            repeated: batch_info.duplicate,
+            repeated: batch_info.is_duplicate,
         });
         Ok(())
     }
@@ -421,7 +450,7 @@ impl Replica {
 
     /// Looks up `offset` for a fetch. `follower_id` is `None` for a consumer. `last_epoch` is the
     /// leader epoch of the follower's last record.
-    pub(crate) fn lookup(
+    pub(crate) fn lookup_fetch_offset(
         &self,
         follower_id: Option<i32>,
         epoch: i32,
@@ -436,22 +465,22 @@ impl Replica {
         if follower_id.is_some_and(|follower| !partition.is_followed_by(follower)) {
             return FetchLookup::Error(ResponseError::NotLeaderOrFollower);
         }
-        let before = match follower_id {
+        let end_offset = match follower_id {
             Some(_) => self.follower_fetch_limit(),
-            None => match partition.visible_end() {
+            None => match partition.consumer_fetch_limit() {
                 Ok(visible) => visible,
                 Err(error) => return FetchLookup::Error(error),
             },
         };
-        if last_epoch >= 0 && !self.rules().plants.epoch_unchecked {
+        if last_epoch >= 0 && !self.rules().injected_bugs.epoch_unchecked {
             let (shared, end) = self.log.end_of_epoch(last_epoch);
             if shared < last_epoch || end < offset {
                 return FetchLookup::Diverging(shared, end);
             }
         }
         let start = match follower_id {
-            Some(_) => self.log.base(),
-            None => self.log.start(),
+            Some(_) => self.log.first_segment_base(),
+            None => self.log.start_offset(),
         };
         // The follower's records before this log's first offset cannot be verified and may have
         // diverged.
@@ -459,16 +488,24 @@ impl Replica {
             && offset == start
             && last_epoch >= 0
             && !self.log.has_epoch_before_base();
-        if unverifiable || !(start..=self.log.end()).contains(&offset) {
+        if unverifiable || !(start..=self.log.end_offset()).contains(&offset) {
             return FetchLookup::Error(ResponseError::OffsetOutOfRange);
         }
-        FetchLookup::Records { before, watermark: partition.watermark(), epoch: partition.epoch() }
+        FetchLookup::Readable {
+            end_offset,
+            high_watermark: partition.high_watermark(),
+            leader_epoch: partition.leader_epoch(),
+        }
     }
 
-    /// The offset up to which followers may fetch. With `two_without_self`, the leader offers only
+    /// The offset up to which followers may fetch. With `needs_two_followers`, the leader offers only
     /// durable records.
     fn follower_fetch_limit(&self) -> i64 {
-        if self.rules().two_without_self { self.log.durable() } else { self.log.end() }
+        if self.rules().needs_two_followers {
+            self.log.durable_end_offset()
+        } else {
+            self.log.end_offset()
+        }
     }
 
     /// Handles a fetch at `offset` from a follower whose log matched the leader's in `epoch`.
@@ -480,20 +517,20 @@ impl Replica {
         epoch: i32,
         (start, offset): (i64, i64),
     ) -> Result<(), ResponseError> {
-        let now = self.common.host.now();
+        let now = self.context.host.now();
         let mut state = self.state.lock();
         state.partition.check_leader_epoch(epoch)?;
         let (id, broker_epoch) = follower;
         let is_current =
-            |image: &Image| image.brokers.get(&id).is_some_and(|b| b.epoch == broker_epoch);
+            |image: &MetadataImage| image.brokers.get(&id).is_some_and(|b| b.epoch == broker_epoch);
         // Check under the lock: a new registration appears in the metadata before its effects reach
         // this partition.
-        let unchecked = self.rules().plants.registration_unchecked;
-        if !unchecked && !self.common.control.metadata().with(is_current) {
+        let unchecked = self.rules().injected_bugs.registration_unchecked;
+        if !unchecked && !self.context.control_plane.metadata().with_image(is_current) {
             return Err(ResponseError::StaleBrokerEpoch);
         }
         let effects = state.partition.on_follower_fetch(follower, offset, now)?;
-        if state.partition.set_follower_start(id, start) {
+        if state.partition.set_follower_start_offset(id, start) {
             self.log_start_changed.notify_waiters();
         }
         self.apply_effects(&mut state, effects);
@@ -507,30 +544,37 @@ impl Replica {
         start: i64,
         deadline: Mono,
     ) -> Result<i64, ResponseError> {
-        let clock = self.common.host.clock();
+        let clock = self.context.host.clock();
         loop {
             let changed = self.log_start_changed.notified();
-            let low = self.with_partition(|partition| partition.low_watermark(self.log.start()));
+            let low =
+                self.with_partition(|partition| partition.low_watermark(self.log.start_offset()));
             let low = low.ok_or(ResponseError::NotLeaderOrFollower)?;
             let left = deadline.since(clock.now());
             if low >= start || left.is_zero() {
                 return Ok(low);
             }
-            let _ = clock.within(left, changed).await;
+            let _ = clock.timeout(left, changed).await;
         }
     }
 
     /// Notifies `signal` once records past offset `beyond` can be fetched.
-    pub(crate) fn watch(&self, beyond: i64, follower: bool, signal: &Arc<Notify>, token: u64) {
+    pub(crate) fn add_fetch_watcher(
+        &self,
+        beyond: i64,
+        follower: bool,
+        signal: &Arc<Notify>,
+        token: u64,
+    ) {
         let mut state = self.state.lock();
-        state.waits.watch(beyond, follower, signal, token);
-        let visible = state.partition.visible_end().unwrap_or(i64::MIN);
-        state.waits.wake_ready_watchers(self.follower_fetch_limit(), visible);
+        state.waiting_requests.add_fetch_watcher(beyond, follower, signal, token);
+        let visible = state.partition.consumer_fetch_limit().unwrap_or(i64::MIN);
+        state.waiting_requests.wake_ready_watchers(self.follower_fetch_limit(), visible);
     }
 
     /// Removes the watcher registered with `token`.
-    pub(crate) fn unwatch(&self, token: u64) {
-        self.state.lock().waits.unwatch(token);
+    pub(crate) fn remove_fetch_watcher(&self, token: u64) {
+        self.state.lock().waiting_requests.remove_fetch_watcher(token);
     }
 
     /// Calls `f` with the partition state locked.
@@ -541,13 +585,13 @@ impl Replica {
     // Follower path.
 
     /// Takes the role lock exclusively, so that a follower can modify the log.
-    pub(crate) async fn lock_exclusive(&self) -> RwLockWriteGuard<'_, ()> {
+    pub(crate) async fn lock_role_exclusive(&self) -> RwLockWriteGuard<'_, ()> {
         self.role_lock.write().await
     }
 
     /// Applies a high watermark received from a leader, given as (id, leader epoch).
     pub(crate) fn on_leader_watermark(&self, leader: (i32, i32), watermark: i64) {
-        let end = self.log.end();
+        let end = self.log.end_offset();
         self.update_partition(|partition| partition.on_leader_watermark(leader, watermark, end));
     }
 
@@ -555,22 +599,22 @@ impl Replica {
     /// caller must hold the exclusive lock.
     pub(crate) async fn reset_to(&self, base: i64) -> io::Result<()> {
         self.log.reset_to(base).await?;
-        self.state.lock().partition.on_reset(base);
+        self.state.lock().partition.on_log_reset(base);
         Ok(())
     }
 
     /// Truncates the log to `end`, where it diverges from the leader's. The caller must hold the
     /// exclusive lock.
     pub(crate) async fn truncate(&self, end: i64) -> io::Result<()> {
-        if end >= self.log.end() {
+        if end >= self.log.end_offset() {
             return Ok(());
         }
         self.log.truncate(end).await?;
         let mut state = self.state.lock();
-        state.partition.on_truncate(self.log.end());
-        let place = self.place.clone();
-        let epoch = state.partition.epoch();
-        self.common.host.emit(Event::Truncated { place, end: self.log.end(), epoch });
+        state.partition.on_truncate(self.log.end_offset());
+        let place = self.partition_id.clone();
+        let epoch = state.partition.leader_epoch();
+        self.context.host.emit(Event::Truncated { place, end: self.log.end_offset(), epoch });
         Ok(())
     }
 }

@@ -16,16 +16,16 @@ use host::{Mutex, OpenMode};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use crate::config::Own;
-use crate::control::{Image, Topic};
+use crate::config::BrokerSettings;
+use crate::control::{MetadataImage, TopicImage};
 use crate::event::BrokerEvent as Event;
-use crate::follow::Fetcher;
+use crate::follow::ReplicaFetcher;
 use crate::place::PartitionId;
 use crate::replica::{Replica, ReplicaContext};
 
 /// A replica and the marker id of its topic.
-type MarkedReplica = (Arc<Replica>, u64);
-type ByTopic = BTreeMap<Arc<str>, BTreeMap<u32, MarkedReplica>>;
+type ReplicaWithIncarnation = (Arc<Replica>, u64);
+type ReplicasByTopic = BTreeMap<Arc<str>, BTreeMap<u32, ReplicaWithIncarnation>>;
 
 /// The directory that a removed replica's files are moved to before they are deleted.
 const TRASH_DIR: &str = "gone/";
@@ -34,51 +34,57 @@ const TRASH_DIR: &str = "gone/";
 pub(crate) const CLEAN_SHUTDOWN_FILE: &str = "log/stopped";
 
 /// The replicas of a broker.
-pub(crate) struct Replicas {
-    pub(crate) common: Arc<ReplicaContext>,
-    own: Own,
-    all: Mutex<ByTopic>,
+pub(crate) struct ReplicaManager {
+    pub(crate) context: Arc<ReplicaContext>,
+    settings: BrokerSettings,
+    by_topic: Mutex<ReplicasByTopic>,
     /// One fetcher per leader id.
-    fetchers: Mutex<BTreeMap<i32, Arc<Fetcher>>>,
+    fetchers: Mutex<BTreeMap<i32, Arc<ReplicaFetcher>>>,
     /// Notified when metadata has been applied to a partition.
     metadata_applied: Notify,
 }
 
-impl Replicas {
+impl ReplicaManager {
     /// Creates an empty set of replicas.
-    pub(crate) fn new(common: Arc<ReplicaContext>, own: &Own) -> Replicas {
-        let all = Mutex::default();
+    pub(crate) fn new(context: Arc<ReplicaContext>, own: &BrokerSettings) -> ReplicaManager {
+        let by_topic = Mutex::default();
         let fetchers = Mutex::default();
         let followed = Notify::new();
-        Replicas { common, own: own.clone(), all, fetchers, metadata_applied: followed }
+        ReplicaManager {
+            context,
+            settings: own.clone(),
+            by_topic,
+            fetchers,
+            metadata_applied: followed,
+        }
     }
 
     /// Returns this broker's replica of a partition.
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<Arc<Replica>> {
         let partition = u32::try_from(partition).ok()?;
-        self.all.lock().get(topic)?.get(&partition).map(|(replica, _)| replica.clone())
+        self.by_topic.lock().get(topic)?.get(&partition).map(|(replica, _)| replica.clone())
     }
 
     /// Returns all replicas, ordered by topic and partition.
-    pub(crate) fn all(&self) -> Vec<Arc<Replica>> {
-        self.all_with_markers().into_iter().map(|(replica, _)| replica).collect()
+    pub(crate) fn all_replicas(&self) -> Vec<Arc<Replica>> {
+        self.all_with_incarnations().into_iter().map(|(replica, _)| replica).collect()
     }
 
-    fn all_with_markers(&self) -> Vec<MarkedReplica> {
-        self.all.lock().values().flat_map(BTreeMap::values).cloned().collect()
+    fn all_with_incarnations(&self) -> Vec<ReplicaWithIncarnation> {
+        self.by_topic.lock().values().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    async fn open(&self, place: PartitionId, mark: u64) -> io::Result<Arc<Replica>> {
-        let replica = Replica::open(&self.common, &self.own, place.clone()).await?;
-        let mut all = self.all.lock();
+    async fn open_replica(&self, place: PartitionId, mark: u64) -> io::Result<Arc<Replica>> {
+        let replica = Replica::open(&self.context, &self.settings, place.clone()).await?;
+        let mut all = self.by_topic.lock();
         let topic = all.entry(place.topic).or_default();
         Ok(topic.entry(place.partition).or_insert((replica, mark)).0.clone())
     }
 
     /// Opens every log on disk. Returns whether the previous shutdown was clean, and removes the
     /// marker so that it applies to this boot only.
-    pub(crate) async fn open_existing(&self) -> io::Result<bool> {
-        let disk = self.common.host.disk();
+    pub(crate) async fn open_existing_logs(&self) -> io::Result<bool> {
+        let disk = self.context.host.disk();
         let names = disk.list("log/").await?;
         let clean_shutdown = names.iter().any(|name| name == CLEAN_SHUTDOWN_FILE);
         if clean_shutdown {
@@ -96,17 +102,21 @@ impl Replicas {
             }
         }
         for (place, mark) in places {
-            self.open(place, mark).await?;
+            self.open_replica(place, mark).await?;
         }
         Ok(clean_shutdown)
     }
 
     /// Creates and opens a new replica of a partition.
-    async fn create(&self, place: PartitionId, topic: &Topic) -> io::Result<Arc<Replica>> {
+    async fn create_replica(
+        &self,
+        place: PartitionId,
+        topic: &TopicImage,
+    ) -> io::Result<Arc<Replica>> {
         let mark = topic.incarnation();
         if mark != 0 {
-            let host = &self.common.host;
-            let epoch = topic.first_epoch;
+            let host = &self.context.host;
+            let epoch = topic.initial_leader_epoch;
             host.emit(Event::Deleted { place: place.clone(), epoch });
             // The marker file is empty and its name holds the id. Make it durable before the
             // directory has any other file.
@@ -118,34 +128,35 @@ impl Replicas {
                 .await?;
             host.disk().sync_dir().await?;
         }
-        self.open(place, mark).await
+        self.open_replica(place, mark).await
     }
 
     /// Removes the replicas of topics that were deleted, or replaced by a new topic with the same
     /// name.
-    async fn remove_deleted(&self, image: &Image) -> io::Result<()> {
+    async fn remove_deleted_topics(&self, image: &MetadataImage) -> io::Result<()> {
         let mut removed = Vec::new();
-        for (replica, mark) in self.all_with_markers() {
-            let place = &replica.place;
+        for (replica, mark) in self.all_with_incarnations() {
+            let place = &replica.partition_id;
             let topic = image.topics.get(&place.topic);
             if topic.is_some_and(|topic| topic.incarnation() == mark) {
                 continue;
             }
-            if let Some(partitions) = self.all.lock().get_mut(&place.topic) {
+            if let Some(partitions) = self.by_topic.lock().get_mut(&place.topic) {
                 partitions.remove(&place.partition);
             }
-            replica.remove().await;
-            let epoch = topic.map_or(image.first_epoch, |topic| topic.first_epoch);
-            self.common.host.emit(Event::Deleted { place: place.clone(), epoch });
+            replica.close_as_deleted().await;
+            let epoch =
+                topic.map_or(image.initial_leader_epoch, |topic| topic.initial_leader_epoch);
+            self.context.host.emit(Event::Deleted { place: place.clone(), epoch });
             removed.push(place.to_string());
         }
-        self.all.lock().retain(|_, partitions| !partitions.is_empty());
+        self.by_topic.lock().retain(|_, partitions| !partitions.is_empty());
         self.assign_fetchers();
         self.empty_trash().await?;
         if removed.is_empty() {
             return Ok(());
         }
-        let disk = self.common.host.disk();
+        let disk = self.context.host.disk();
         let names = disk.list("log/").await?;
         let existing: BTreeSet<&str> = names.iter().filter_map(|n| n.split('/').nth(1)).collect();
         let removed = removed.iter().filter(|dir| existing.contains(dir.as_str()));
@@ -161,7 +172,7 @@ impl Replicas {
     }
 
     async fn empty_trash(&self) -> io::Result<()> {
-        let disk = self.common.host.disk();
+        let disk = self.context.host.disk();
         for file in disk.list(TRASH_DIR).await? {
             disk.remove(&file).await?;
         }
@@ -169,10 +180,14 @@ impl Replicas {
     }
 
     /// Applies the metadata `image` to all partitions. `before` is the previously applied image.
-    pub(crate) async fn apply_metadata(&self, before: &Image, image: &Image) -> io::Result<()> {
-        let me = self.common.rules.me;
-        if before.first_epoch != image.first_epoch {
-            self.remove_deleted(image).await?;
+    pub(crate) async fn apply_metadata(
+        &self,
+        before: &MetadataImage,
+        image: &MetadataImage,
+    ) -> io::Result<()> {
+        let me = self.context.rules.broker_id;
+        if before.initial_leader_epoch != image.initial_leader_epoch {
+            self.remove_deleted_topics(image).await?;
         }
         let same_brokers = before.brokers == image.brokers;
         for (name, topic) in &image.topics {
@@ -190,12 +205,12 @@ impl Replicas {
                     Some(replica) => replica,
                     None => {
                         let place = PartitionId { topic: name.clone(), partition: number as u32 };
-                        self.create(place, topic).await?
+                        self.create_replica(place, topic).await?
                     }
                 };
                 let before = known.filter(|_| !is_new).map(|known| &known.settings);
                 if before.map_or(!topic.settings.is_empty(), |before| *before != topic.settings) {
-                    replica.apply_settings(&topic.settings, &self.own);
+                    replica.apply_topic_settings(&topic.settings, &self.settings);
                 }
                 let fenced = state.replicas.iter().copied().filter(|id| !image.is_alive(*id));
                 replica.apply_metadata(state, &fenced.collect::<Vec<_>>()).await?;
@@ -215,9 +230,9 @@ impl Replicas {
     /// Assigns each followed partition to the fetcher for its leader.
     fn assign_fetchers(&self) {
         let mut lists: BTreeMap<i32, Vec<(Arc<Replica>, i32)>> = BTreeMap::new();
-        for replica in self.all() {
+        for replica in self.all_replicas() {
             if let (Some(leader), epoch) =
-                replica.with_partition(|p| (p.followed_leader(), p.epoch()))
+                replica.with_partition(|p| (p.followed_leader(), p.leader_epoch()))
             {
                 lists.entry(leader).or_default().push((replica, epoch));
             }
@@ -226,7 +241,7 @@ impl Replicas {
         for leader in lists.keys() {
             fetchers
                 .entry(*leader)
-                .or_insert_with(|| Fetcher::start(&self.common, &self.own, *leader));
+                .or_insert_with(|| ReplicaFetcher::start(&self.context, &self.settings, *leader));
         }
         for (leader, fetcher) in &*fetchers {
             fetcher.set_followed(lists.remove(leader).unwrap_or_default());
@@ -235,22 +250,23 @@ impl Replicas {
 
     /// Returns the number of writes waiting for fsync in the log with the longest queue, and that
     /// queue's capacity.
-    pub(crate) fn queue_fill(&self) -> (u64, u64) {
-        let fills = self.all().into_iter().map(|replica| replica.log.queue_fill());
+    pub(crate) fn longest_queue_fill(&self) -> (u64, u64) {
+        let fills =
+            self.all_replicas().into_iter().map(|replica| replica.log.queue_len_and_capacity());
         fills.max().unwrap_or((0, 1))
     }
 
     /// Stops leading and following all partitions.
-    pub(crate) async fn retire(&self) {
-        for replica in self.all() {
-            replica.retire().await;
+    pub(crate) async fn resign_for_shutdown(&self) {
+        for replica in self.all_replicas() {
+            replica.resign_for_shutdown().await;
         }
         self.assign_fetchers();
     }
 
     /// Makes all logs durable and closes them.
     pub(crate) async fn close(&self) {
-        for replica in self.all() {
+        for replica in self.all_replicas() {
             replica.log.close().await;
         }
     }

@@ -15,32 +15,32 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Class, Disk, Mutex, OpenMode};
+use host::{Disk, IoClass, Mutex, OpenMode};
 
 use crate::log::ClosedSegment;
 use crate::place::PartitionId;
 use crate::replica::{Replica, ReplicaContext};
 
 /// The file that stores the segment ages.
-const AGES_FILE: &str = "log/ages";
-const AGES_TEMP_FILE: &str = "log/ages.begun";
+const SEGMENT_AGES_FILE: &str = "log/ages";
+const SEGMENT_AGES_TEMP_FILE: &str = "log/ages.begun";
 
 /// The set of logs whose retention policy may delete segments.
-pub(crate) struct Retention {
+pub(crate) struct RetentionWatchList {
     check_interval: Duration,
     /// The replicas to check. `None` until the first is registered and the retention task starts.
-    watched: Mutex<Option<Vec<Weak<Replica>>>>,
+    replicas: Mutex<Option<Vec<Weak<Replica>>>>,
 }
 
-impl Retention {
+impl RetentionWatchList {
     /// Creates an empty set. Logs that are added later are checked at the given interval.
-    pub(crate) fn with_check_interval(every: Duration) -> Retention {
-        Retention { check_interval: every, watched: Mutex::default() }
+    pub(crate) fn with_check_interval(every: Duration) -> RetentionWatchList {
+        RetentionWatchList { check_interval: every, replicas: Mutex::default() }
     }
 
     /// Registers a replica's log for retention checks. The first call starts the retention task.
     pub(crate) fn watch(common: &Arc<ReplicaContext>, replica: &Weak<Replica>) {
-        let mut watched = common.retention.watched.lock();
+        let mut watched = common.retention.replicas.lock();
         let is_first = watched.is_none();
         let watched = watched.get_or_insert_default();
         if !watched.iter().any(|known| known.ptr_eq(replica)) {
@@ -51,8 +51,8 @@ impl Retention {
         }
     }
 
-    fn watched(&self) -> Vec<Arc<Replica>> {
-        let mut watched = self.watched.lock();
+    fn live_replicas(&self) -> Vec<Arc<Replica>> {
+        let mut watched = self.replicas.lock();
         let Some(watched) = &mut *watched else { return Vec::new() };
         watched.retain(|replica| replica.strong_count() > 0);
         watched.iter().filter_map(Weak::upgrade).collect()
@@ -69,23 +69,24 @@ async fn enforce_retention(common: Arc<ReplicaContext>) {
         let now = clock.now();
         let elapsed = now.since(std::mem::replace(&mut last_check, now));
         let mut next = SegmentAges::default();
-        for replica in common.retention.watched() {
+        for replica in common.retention.live_replicas() {
             let policy = replica.log.policy();
-            if !policy.deletes() {
+            if !policy.has_retention_limit() {
                 continue;
             }
             let (closed, bytes) = replica.log.closed_segments();
-            let closed = next.advance(&ages, elapsed, &replica.place, closed);
-            let delete_limit = match common.rules.plants.deleted_too_early {
+            let closed = next.advance(&ages, elapsed, &replica.partition_id, closed);
+            let delete_limit = match common.rules.injected_bugs.deleted_too_early {
                 true => i64::MAX,
                 // A new leader may hold records that are not yet visible, so no consumer has read
                 // them.
-                false => replica
-                    .with_partition(|p| p.visible_end().map_or(-1, |end| end.min(p.watermark()))),
+                false => replica.with_partition(|p| {
+                    p.consumer_fetch_limit().map_or(-1, |end| end.min(p.high_watermark()))
+                }),
             };
             if let Some(start) = policy.new_start_offset(&closed, bytes, delete_limit) {
                 // If deletion fails, the next check retries it.
-                let _ = replica.log.advance_start(start).await;
+                let _ = replica.log.advance_start_offset(start).await;
             }
         }
         if next != ages {
@@ -159,7 +160,7 @@ impl SegmentAges {
 
     async fn read(disk: &Disk) -> SegmentAges {
         let read = async {
-            let file = disk.open(AGES_FILE, OpenMode::Existing).await?;
+            let file = disk.open(SEGMENT_AGES_FILE, OpenMode::Existing).await?;
             file.read_at(0, file.len().await?).await
         };
         let bytes = read.await.map(|bytes| bytes.to_bytes()).unwrap_or_default();
@@ -167,11 +168,11 @@ impl SegmentAges {
     }
 
     async fn write(&self, disk: &Disk) -> io::Result<()> {
-        let class = Class("log");
-        let file = disk.open(AGES_TEMP_FILE, OpenMode::Fresh).await?;
+        let class = IoClass("log");
+        let file = disk.open(SEGMENT_AGES_TEMP_FILE, OpenMode::Fresh).await?;
         file.append(class, Bytes::from(self.encode()).into()).await?;
         file.sync(class).await?;
-        disk.rename(AGES_TEMP_FILE, AGES_FILE).await?;
+        disk.rename(SEGMENT_AGES_TEMP_FILE, SEGMENT_AGES_FILE).await?;
         disk.sync_dir().await
     }
 }
@@ -182,8 +183,13 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn closed(base: i64) -> ClosedSegment {
-        ClosedSegment { base, end: base + 10, bytes: 100, salt: base as u32 }
+    fn closed_segment(base_offset: i64) -> ClosedSegment {
+        ClosedSegment {
+            base_offset,
+            end_offset: base_offset + 10,
+            file_len: 100,
+            salt: base_offset as u32,
+        }
     }
 
     #[test]
@@ -191,15 +197,15 @@ mod tests {
         let t = PartitionId::new("t", 0);
         let u = PartitionId::new("u.v_w-x", 1);
         let mut first = SegmentAges::default();
-        let aged = first.advance(&SegmentAges::default(), SECOND, &t, vec![closed(0)]);
-        assert_eq!(aged, [(closed(0), Duration::ZERO)]);
+        let aged = first.advance(&SegmentAges::default(), SECOND, &t, vec![closed_segment(0)]);
+        assert_eq!(aged, [(closed_segment(0), Duration::ZERO)]);
         assert_eq!(first.advance(&SegmentAges::default(), SECOND, &u, Vec::new()), []);
         let mut second = SegmentAges::default();
-        let aged = second.advance(&first, SECOND, &t, vec![closed(0), closed(10)]);
-        assert_eq!(aged, [(closed(0), SECOND), (closed(10), Duration::ZERO)]);
-        second.advance(&first, SECOND, &u, vec![closed(7)]);
+        let aged = second.advance(&first, SECOND, &t, vec![closed_segment(0), closed_segment(10)]);
+        assert_eq!(aged, [(closed_segment(0), SECOND), (closed_segment(10), Duration::ZERO)]);
+        second.advance(&first, SECOND, &u, vec![closed_segment(7)]);
         assert_eq!(SegmentAges::decode(&second.encode()), Some(second.clone()));
-        let recreated = ClosedSegment { salt: 99, ..closed(0) };
+        let recreated = ClosedSegment { salt: 99, ..closed_segment(0) };
         let aged = SegmentAges::default().advance(&second, SECOND, &t, vec![recreated]);
         assert_eq!(
             aged,
@@ -207,8 +213,8 @@ mod tests {
             "a recreated topic's segment starts at age zero"
         );
         let mut third = SegmentAges::default();
-        let aged = third.advance(&second, SECOND / 2, &t, vec![closed(10)]);
-        assert_eq!(aged, [(closed(10), SECOND / 2)]);
+        let aged = third.advance(&second, SECOND / 2, &t, vec![closed_segment(10)]);
+        assert_eq!(aged, [(closed_segment(10), SECOND / 2)]);
         assert_eq!(third.0.len(), 1, "deleted segments are dropped");
     }
 
@@ -219,7 +225,7 @@ mod tests {
             &SegmentAges::default(),
             SECOND,
             &PartitionId::new("t", 3),
-            vec![closed(0), closed(10)],
+            vec![closed_segment(0), closed_segment(10)],
         );
         let text = ages.encode();
         for cut in 0..text.len() {

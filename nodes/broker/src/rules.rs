@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use host::Host;
 
-use crate::config::{Own, Quorum, Register, UncleanStop, WatermarkFrom};
+use crate::config::{BrokerSettings, Quorum, UncleanStop, WaiterRegistration, WatermarkFrom};
 
 host::plants! {
     /// Injected bugs that the checks must catch, each with its description.
-    pub(crate) struct Plants {
+    pub(crate) struct InjectedBugs {
         acked_at_write = "a produce request is acknowledged after the write, before fsync",
         all_means_min_isr = "acks=all is acknowledged as soon as min.insync.replicas replicas have the batch",
         watermark_is_furthest = "the high watermark is the end offset of the longest log in the ISR",
@@ -46,34 +46,34 @@ host::plants! {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicationRules {
     /// This broker's id.
-    pub(crate) me: i32,
+    pub(crate) broker_id: i32,
     /// The minimum ISR size for acks=all. Each partition caps it at its replica count.
     pub(crate) min_isr: usize,
     /// How long a follower may lag before it is removed from the ISR.
-    pub(crate) lag_max: Duration,
+    pub(crate) follower_lag_max: Duration,
     /// Whether the high watermark stops advancing while the ISR is smaller than `min_isr`.
     pub(crate) strict_min_isr: bool,
     /// Whether a new leader takes its high watermark from the metadata.
     pub(crate) watermark_from_metadata: bool,
     /// Whether acks=all waits for two replicas besides the leader.
-    pub(crate) two_without_self: bool,
+    pub(crate) needs_two_followers: bool,
     /// Whether a produce request is registered as waiting only after followers can fetch its
     /// records.
-    pub(crate) register_after: bool,
-    pub(crate) plants: Plants,
+    pub(crate) registers_waiter_late: bool,
+    pub(crate) injected_bugs: InjectedBugs,
 }
 
 impl ReplicationRules {
-    pub(crate) fn new(host: &Host, me: i32, own: &Own) -> ReplicationRules {
+    pub(crate) fn new(host: &Host, broker_id: i32, own: &BrokerSettings) -> ReplicationRules {
         ReplicationRules {
-            me,
+            broker_id,
             min_isr: own.min_insync_replicas as usize,
-            lag_max: own.replica_lag_max,
+            follower_lag_max: own.replica_lag_max,
             strict_min_isr: own.unclean_stop == UncleanStop::Distrusted,
             watermark_from_metadata: own.watermark_from == WatermarkFrom::Metadata,
-            two_without_self: own.quorum == Quorum::TwoWithoutSelf,
-            register_after: own.register == Register::After,
-            plants: Plants::of(host),
+            needs_two_followers: own.quorum == Quorum::TwoWithoutSelf,
+            registers_waiter_late: own.register == WaiterRegistration::After,
+            injected_bugs: InjectedBugs::of(host),
         }
     }
 }

@@ -15,7 +15,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Chunks, Class, Mono, Thread};
+use host::{Chunks, IoClass, Mono, Thread};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use tokio::sync::Notify;
@@ -25,29 +25,29 @@ use crate::control::{ControllerRequest, ControllerResponse, PartitionState};
 use crate::place::PartitionId;
 use crate::replica::Replica;
 use crate::server::Broker;
-use crate::wire::{self, Request, RequestKind as Kind};
+use crate::wire::{self, DecodedRequest, RequestKind as Kind};
 
-pub(crate) use produce::Produce;
+pub(crate) use produce::AppendedProduce;
 
 /// The maximum time that a request waits for a partition that this broker is about to lead.
 const PARTITION_OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The client of a connection.
-pub(crate) struct Caller {
+pub(crate) struct ConnectedClient {
     /// The client's host name.
-    pub(crate) peer: String,
+    pub(crate) host_name: String,
     /// Wakes a fetch that is waiting for records.
-    pub(crate) signal: Arc<Notify>,
+    pub(crate) fetch_wakeup: Arc<Notify>,
 }
 
 /// A request that is queued for its response.
 pub(crate) enum QueuedRequest {
     /// A produce request whose records have been appended.
-    Produce(Produce),
+    Produce(AppendedProduce),
     /// A request that has not been processed yet.
-    Serve(Request),
+    Unprocessed(DecodedRequest),
     /// A response that is already encoded.
-    Ready(Class, Chunks),
+    EncodedResponse(IoClass, Chunks),
 }
 
 /// The outcome of the first step of handling a request.
@@ -55,17 +55,17 @@ pub(crate) enum RequestAction {
     /// Queue the request for its response.
     Queue(Box<QueuedRequest>),
     /// The request needs no response.
-    Done,
+    NoResponse,
     /// Close the connection without a response.
-    Close,
+    CloseConnection,
 }
 
 /// An encoded response and its message class, if the request has a response.
-pub(crate) type HandlerResult = io::Result<Option<(Class, Chunks)>>;
+pub(crate) type HandlerResult = io::Result<Option<(IoClass, Chunks)>>;
 
 /// Returns the kind of CPU work that parsing `frame` is charged as. Fetch requests have a separate
 /// cost.
-pub(crate) fn work_kind(frame: &Chunks) -> &'static str {
+pub(crate) fn parse_work_kind(frame: &Chunks) -> &'static str {
     // A request starts with its API key.
     let is_fetch = frame.parts().next().is_some_and(|head| head.starts_with(&[0, 1]));
     if is_fetch { "fetch_request" } else { "request" }
@@ -88,7 +88,7 @@ fn find_replica(
     if let Some(replica) = broker.replicas.get(topic, partition) {
         return Ok(replica);
     }
-    let image = broker.control.metadata().full_image();
+    let image = broker.control_plane.metadata().unfiltered_image();
     let known = u32::try_from(partition).is_ok_and(|p| image.partition(topic, p).is_some());
     Err(if known {
         ResponseError::NotLeaderOrFollower
@@ -100,7 +100,7 @@ fn find_replica(
 /// Returns the replica of a partition that a client expects this broker to lead. Waits until
 /// `deadline` in two cases only: a new topic's log is not open yet, or the topic is not in this
 /// broker's metadata yet because another broker learnt of it first.
-async fn find_leader(
+async fn wait_for_leader_replica(
     broker: &Broker,
     topic: &str,
     partition: i32,
@@ -112,11 +112,12 @@ async fn find_leader(
         replica.filter(|replica| replica.with_partition(|partition| partition.is_leader()))
     };
     // A broker that polls for leadership changes does not wait.
-    let gets_pushed_updates = broker.own.discovery_interval.is_zero();
+    let gets_pushed_updates = broker.settings.discovery_interval.is_zero();
     let may_lead_soon = || {
-        let image = broker.control.metadata().full_image();
+        let image = broker.control_plane.metadata().unfiltered_image();
         let number = u32::try_from(partition).unwrap_or(u32::MAX);
-        let leader = |partition: &PartitionState| partition.leader == replicas.common.rules.me;
+        let leader =
+            |partition: &PartitionState| partition.leader == replicas.context.rules.broker_id;
         gets_pushed_updates
             && (!image.topics.contains_key(topic)
                 || image.partition(topic, number).is_some_and(leader))
@@ -131,7 +132,7 @@ async fn find_leader(
         if left.is_zero() || !may_lead_soon() {
             return find_replica(broker, topic, partition);
         }
-        let _ = clock.within(left, applied).await;
+        let _ = clock.timeout(left, applied).await;
     }
 }
 
@@ -140,16 +141,17 @@ async fn find_leader(
 async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let names = request.topic_names.clone();
     let is_requested =
-        |replica: &Arc<Replica>| names.iter().any(|name| ***name == *replica.place.topic);
+        |replica: &Arc<Replica>| names.iter().any(|name| ***name == *replica.partition_id.topic);
     let replicas: Vec<Arc<Replica>> =
-        broker.replicas.all().into_iter().filter(is_requested).collect();
-    let response = broker.control.delete_topics(request).await;
+        broker.replicas.all_replicas().into_iter().filter(is_requested).collect();
+    let response = broker.control_plane.delete_topics(request).await;
     let clock = broker.host.clock();
     let deadline = clock.now() + PARTITION_OPEN_TIMEOUT;
     let lingers = |copy: &Arc<Replica>| {
-        let PartitionId { topic, partition } = &copy.place;
+        let PartitionId { topic, partition } = &copy.partition_id;
         let current = broker.replicas.get(topic, *partition as i32);
-        let deleted = !broker.control.metadata().full_image().topics.contains_key(topic);
+        let deleted =
+            !broker.control_plane.metadata().unfiltered_image().topics.contains_key(topic);
         deleted && current.is_some_and(|current| Arc::ptr_eq(&current, copy))
     };
     loop {
@@ -158,7 +160,7 @@ async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteT
         if left.is_zero() || !replicas.iter().any(lingers) {
             return response;
         }
-        let _ = clock.within(left, applied).await;
+        let _ = clock.timeout(left, applied).await;
     }
 }
 
@@ -166,88 +168,106 @@ async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteT
 pub(crate) async fn begin_request(
     broker: &Arc<Broker>,
     thread: &Thread,
-    request: Request,
+    request: DecodedRequest,
 ) -> RequestAction {
     let version = request.version;
-    let correlation = request.correlation;
+    let correlation = request.correlation_id;
     match request.body {
         Kind::Produce(body) => {
-            produce::append_request(broker, thread, (version, correlation), body).await
+            produce::append_produce_request(broker, thread, (version, correlation), body).await
         }
-        body => RequestAction::Queue(Box::new(QueuedRequest::Serve(Request { body, ..request }))),
+        body => RequestAction::Queue(Box::new(QueuedRequest::Unprocessed(DecodedRequest {
+            body,
+            ..request
+        }))),
     }
 }
 
 /// Builds the response to the next queued request.
-pub(crate) async fn respond(
+pub(crate) async fn build_response(
     broker: &Arc<Broker>,
     thread: &Thread,
     queued: QueuedRequest,
-    caller: &Caller,
+    caller: &ConnectedClient,
 ) -> HandlerResult {
     match queued {
-        QueuedRequest::Produce(produce) => produce.respond(broker, thread).await,
-        QueuedRequest::Serve(request) => serve(broker, request, caller).await,
-        QueuedRequest::Ready(class, frame) => Ok(Some((class, frame))),
+        QueuedRequest::Produce(produce) => produce.wait_and_respond(broker, thread).await,
+        QueuedRequest::Unprocessed(request) => dispatch_request(broker, request, caller).await,
+        QueuedRequest::EncodedResponse(class, frame) => Ok(Some((class, frame))),
     }
 }
 
-async fn serve(broker: &Arc<Broker>, request: Request, caller: &Caller) -> HandlerResult {
-    let Request { api, version, correlation, body, client } = request;
-    let class = api::class_of(api as i16);
-    let control = &broker.control;
-    macro_rules! say {
-        ($answer:expr) => {
-            wire::response(version, correlation, &$answer)
+async fn dispatch_request(
+    broker: &Arc<Broker>,
+    request: DecodedRequest,
+    caller: &ConnectedClient,
+) -> HandlerResult {
+    let DecodedRequest { api_key, version, correlation_id: correlation, body, client_id } = request;
+    let class = api::message_class_of(api_key as i16);
+    let control = &broker.control_plane;
+    macro_rules! respond {
+        ($response:expr) => {
+            wire::encode_response(version, correlation, &$response)
         };
     }
     /// Handles a request that only the controller can serve.
-    macro_rules! ask {
-        ($ask:ident $told:ident $body:expr) => {
-            match control.serve(ControllerRequest::$ask($body)).await {
-                ControllerResponse::$told(told) => say!(told),
+    macro_rules! controller_call {
+        ($request:ident $response:ident $body:expr) => {
+            match control.serve_as_controller(ControllerRequest::$request($body)).await {
+                ControllerResponse::$response(body) => respond!(body),
                 _ => Err(io::ErrorKind::InvalidData.into()),
             }
         };
     }
     let frame = match body {
         Kind::Fetch(body) => {
-            return fetch::fetch(broker, (version, correlation), body, &caller.signal).await;
+            return fetch::handle_fetch(broker, (version, correlation), body, &caller.fetch_wakeup)
+                .await;
         }
-        Kind::ListOffsets(body) => say!(offsets::list(broker, body, version).await),
-        Kind::OffsetForLeaderEpoch(body) => say!(offsets::epoch_end_offsets(broker, body)),
+        Kind::ListOffsets(body) => respond!(offsets::list_offsets(broker, body, version).await),
+        Kind::OffsetForLeaderEpoch(body) => {
+            respond!(offsets::offsets_for_leader_epoch(broker, body))
+        }
         Kind::ApiVersions(body) => {
             let valid = version < 3 || is_valid_software_name(&body.client_software_name);
             let error = if valid { 0 } else { ResponseError::InvalidRequest.code() };
-            say!(wire::api_versions(error))
+            respond!(wire::api_versions_response(error))
         }
-        Kind::FindCoordinator(body) => say!(groups::find_coordinator(broker, &body, version)),
+        Kind::FindCoordinator(body) => respond!(groups::find_coordinator(broker, &body, version)),
         Kind::JoinGroup(body) => {
-            say!(groups::join(broker, caller, (body, client), version).await)
+            respond!(groups::join_group(broker, caller, (body, client_id), version).await)
         }
-        Kind::SyncGroup(body) => say!(groups::sync(broker, body).await),
-        Kind::Heartbeat(body) => say!(groups::heartbeat(broker, body).await),
-        Kind::LeaveGroup(body) => say!(groups::leave(broker, body, version).await),
-        Kind::DescribeGroups(body) => say!(groups::describe(broker, body, version).await),
-        Kind::ListGroups(body) => say!(groups::list(broker, body, version).await),
-        Kind::DeleteGroups(body) => say!(groups::delete(broker, body).await),
-        Kind::OffsetCommit(body) => say!(commits::commit(broker, body).await),
-        Kind::OffsetFetch(body) => say!(commits::fetch_offsets(broker, body, version).await),
-        Kind::OffsetDelete(body) => say!(commits::delete_offsets(broker, body).await),
-        Kind::DeleteTopics(body) => say!(delete_topics(broker, body).await),
-        Kind::CreatePartitions(body) => say!(control.create_partitions(body).await),
-        Kind::DeleteRecords(body) => say!(records::delete(broker, body).await),
-        Kind::DescribeConfigs(body) => say!(control.describe_configs(body)),
-        Kind::AlterConfigs(body) => say!(control.alter_configs(body).await),
-        Kind::IncrementalAlterConfigs(body) => say!(control.incremental_alter_configs(body).await),
-        Kind::DescribeCluster(body) => say!(control.describe_cluster(body)),
-        Kind::Metadata(body) => say!(control.handle_metadata(body, version).await),
-        Kind::CreateTopics(body) => say!(control.create_topics(body).await),
-        Kind::InitProducerId(body) => say!(control.init_producer_id(body).await),
-        Kind::AlterPartition(body) => ask!(AlterPartition AlterPartition body),
-        Kind::BrokerRegistration(body) => ask!(Register Register body),
-        Kind::BrokerHeartbeat(body) => ask!(Heartbeat Heartbeat body),
-        Kind::AllocateProducerIds(body) => ask!(AllocateProducerIds AllocateProducerIds body),
+        Kind::SyncGroup(body) => respond!(groups::sync_group(broker, body).await),
+        Kind::Heartbeat(body) => respond!(groups::group_heartbeat(broker, body).await),
+        Kind::LeaveGroup(body) => respond!(groups::leave_group(broker, body, version).await),
+        Kind::DescribeGroups(body) => {
+            respond!(groups::describe_groups(broker, body, version).await)
+        }
+        Kind::ListGroups(body) => respond!(groups::list_groups(broker, body, version).await),
+        Kind::DeleteGroups(body) => respond!(groups::delete_groups(broker, body).await),
+        Kind::OffsetCommit(body) => respond!(commits::commit_offsets(broker, body).await),
+        Kind::OffsetFetch(body) => {
+            respond!(commits::fetch_committed_offsets(broker, body, version).await)
+        }
+        Kind::OffsetDelete(body) => respond!(commits::delete_committed_offsets(broker, body).await),
+        Kind::DeleteTopics(body) => respond!(delete_topics(broker, body).await),
+        Kind::CreatePartitions(body) => respond!(control.create_partitions(body).await),
+        Kind::DeleteRecords(body) => respond!(records::delete_records(broker, body).await),
+        Kind::DescribeConfigs(body) => respond!(control.describe_configs(body)),
+        Kind::AlterConfigs(body) => respond!(control.alter_configs(body).await),
+        Kind::IncrementalAlterConfigs(body) => {
+            respond!(control.incremental_alter_configs(body).await)
+        }
+        Kind::DescribeCluster(body) => respond!(control.describe_cluster(body)),
+        Kind::Metadata(body) => respond!(control.handle_metadata(body, version).await),
+        Kind::CreateTopics(body) => respond!(control.create_topics(body).await),
+        Kind::InitProducerId(body) => respond!(control.init_producer_id(body).await),
+        Kind::AlterPartition(body) => controller_call!(AlterPartition AlterPartition body),
+        Kind::BrokerRegistration(body) => controller_call!(Register Register body),
+        Kind::BrokerHeartbeat(body) => controller_call!(Heartbeat Heartbeat body),
+        Kind::AllocateProducerIds(body) => {
+            controller_call!(AllocateProducerIds AllocateProducerIds body)
+        }
         // Produce is handled in `begin_request`.
         Kind::Produce(_) => Err(io::ErrorKind::InvalidInput.into()),
     };

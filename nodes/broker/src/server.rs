@@ -19,53 +19,54 @@ use host::{Addr, Conn, Host, Listener, Members, Mutex, OpenMode, Task, Thread};
 use tokio::sync::Notify;
 
 use crate::Config;
-use crate::batch::Limits;
-use crate::channel::Channel;
-use crate::config::{Own, UncleanStop};
+use crate::batch::SizeLimits;
+use crate::channel::BrokerChannel;
+use crate::config::{BrokerSettings, UncleanStop};
 use crate::connection::{self, RequestQueue};
 use crate::control::{
-    self, Control, ControllerRequest, ControllerResponse, ControllerResponseFuture, Image, Peers,
+    self, ControlPlane, ControllerRequest, ControllerResponse, ControllerResponseFuture,
+    ControllerTransport, MetadataImage,
 };
 use crate::event::BrokerEvent;
-use crate::groups::Groups;
-use crate::hot_log::HotLog;
-use crate::indexer::Indexer;
+use crate::groups::GroupCoordinator;
+use crate::hot_log::HotPathLogger;
+use crate::indexer::FullTextIndexer;
 use crate::log::CacheBudget;
 use crate::replica::ReplicaContext;
-use crate::replicas::{CLEAN_SHUTDOWN_FILE, Replicas};
-use crate::retention::Retention;
+use crate::replicas::{CLEAN_SHUTDOWN_FILE, ReplicaManager};
+use crate::retention::RetentionWatchList;
 use crate::rules::ReplicationRules;
-use crate::watermark::Watermarks;
+use crate::watermark::WatermarkUpdater;
 
 /// Delay after a failed `accept`.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How long a stopping broker waits for leadership to move, and then for its last responses to be
 /// sent.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The names of the worker threads.
-const WORKERS: &str = "worker-0 worker-1 worker-2 worker-3 worker-4 worker-5 worker-6 worker-7 worker-8 \
+const WORKER_THREAD_NAMES: &str = "worker-0 worker-1 worker-2 worker-3 worker-4 worker-5 worker-6 worker-7 worker-8 \
                        worker-9 worker-10 worker-11 worker-12 worker-13 worker-14 worker-15";
 
 /// An open connection.
 struct OpenConnection {
-    queue: Arc<RequestQueue>,
-    receiving: Task,
-    responding: Task,
+    request_queue: Arc<RequestQueue>,
+    receive_task: Task,
+    respond_task: Task,
 }
 
 /// State shared by all connections of a broker.
 pub(crate) struct Broker {
     pub(crate) host: Host,
-    pub(crate) own: Own,
-    pub(crate) limits: Limits,
-    pub(crate) control: Control,
-    pub(crate) groups: Groups,
-    pub(crate) replicas: Arc<Replicas>,
-    pub(crate) hot: HotLog,
-    pub(crate) indexer: Indexer,
-    pub(crate) watermarks: Watermarks<Control>,
-    workers: Vec<Thread>,
-    next_id: AtomicU64,
+    pub(crate) settings: BrokerSettings,
+    pub(crate) size_limits: SizeLimits,
+    pub(crate) control_plane: ControlPlane,
+    pub(crate) groups: GroupCoordinator,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) hot_log: HotPathLogger,
+    pub(crate) indexer: FullTextIndexer,
+    pub(crate) watermarks: WatermarkUpdater<ControlPlane>,
+    worker_threads: Vec<Thread>,
+    next_unique_id: AtomicU64,
     connections: Mutex<BTreeMap<u64, OpenConnection>>,
 }
 
@@ -76,86 +77,92 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let me = members
         .get(members.me)
         .ok_or_else(|| invalid("this host is not a cluster member".into()))?;
-    let own = config.own.clone();
+    let settings = config.own.clone();
     let peers = PeerConnections {
         host: host.clone(),
         thread: host.thread("control"),
         slots: Mutex::default(),
     };
-    let control = control::start(&host, &config, &members, Box::new(peers)).await?;
+    let control_plane =
+        control::start_control_plane(&host, &config, &members, Box::new(peers)).await?;
     let listener = host.net().listen(&me.client_addr).await?;
-    let hot = HotLog::new(&host, own.hot_log_lines);
+    let hot_log = HotPathLogger::new(&host, settings.hot_log_lines);
     let common = Arc::new(ReplicaContext {
         host: host.clone(),
         members: members.clone(),
-        control: control.clone(),
-        rules: ReplicationRules::new(&host, me.id as i32, &own),
-        hot: hot.clone(),
-        recent: CacheBudget::of(&own),
+        control_plane: control_plane.clone(),
+        rules: ReplicationRules::new(&host, me.id as i32, &settings),
+        hot_log: hot_log.clone(),
+        cache_budget: CacheBudget::from_settings(&settings),
         thread: host.thread("fetch"),
-        failure: Mutex::default(),
+        first_log_failure: Mutex::default(),
         failure_signal: Notify::new(),
-        retention: Retention::with_check_interval(own.retention_check),
+        retention: RetentionWatchList::with_check_interval(settings.retention_check),
     });
-    let workers = WORKERS.split(' ').take(own.workers as usize).map(|name| host.thread(name));
-    let replicas = Arc::new(Replicas::new(common, &own));
+    let workers = WORKER_THREAD_NAMES
+        .split(' ')
+        .take(settings.workers as usize)
+        .map(|name| host.thread(name));
+    let replicas = Arc::new(ReplicaManager::new(common, &settings));
     let weak_replicas = Arc::downgrade(&replicas);
-    let pressure = move || weak_replicas.upgrade().map_or((0, 1), |replicas| replicas.queue_fill());
+    let pressure =
+        move || weak_replicas.upgrade().map_or((0, 1), |replicas| replicas.longest_queue_fill());
     let broker = Arc::new(Broker {
-        limits: Limits::of(&own),
-        indexer: Indexer::start(&host, &own, Arc::new(pressure)),
+        size_limits: SizeLimits::from_settings(&settings),
+        indexer: FullTextIndexer::start(&host, &settings, Arc::new(pressure)),
         replicas,
-        workers: workers.collect(),
-        next_id: AtomicU64::new(0),
+        worker_threads: workers.collect(),
+        next_unique_id: AtomicU64::new(0),
         connections: Mutex::default(),
-        watermarks: Watermarks::start(&host, &own, control.clone()),
-        groups: Groups::new(&host, &control, own.group_initial_delay),
+        watermarks: WatermarkUpdater::start(&host, &settings, control_plane.clone()),
+        groups: GroupCoordinator::new(&host, &control_plane, settings.group_initial_delay),
         host,
-        own,
-        control,
-        hot,
+        settings,
+        control_plane,
+        hot_log,
     });
-    let accepting = broker.workers[0].spawn("accept", accept(broker.clone(), listener));
+    let accepting =
+        broker.worker_threads[0].spawn("accept", accept_connections(broker.clone(), listener));
     let outcome = broker.run_until_exit().await;
     accepting.cancel();
     broker.shut_down(outcome).await
 }
 
 /// The reason that a broker exits.
-enum ExitReason {
+enum BrokerExitReason {
     /// A stop was requested.
     StopRequested,
     /// Raft or a log failed, or Raft exited.
-    Terminated(io::Result<()>),
+    RaftOrLogEnded(io::Result<()>),
 }
 
 impl Broker {
     /// Returns an id that is unique within this boot.
     pub(crate) fn unique_id(&self) -> u64 {
-        self.next_id.fetch_add(1, Ordering::Relaxed)
+        self.next_unique_id.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Serves requests until a stop or a failure.
-    async fn run_until_exit(self: &Arc<Broker>) -> ExitReason {
+    async fn run_until_exit(self: &Arc<Broker>) -> BrokerExitReason {
         let mut metadata_loop = pin!(self.follow_metadata());
-        let mut ended = pin!(self.control.raft().ended());
+        let mut ended = pin!(self.control_plane.raft().ended());
         let mut stopping = pin!(self.host.stopping());
-        let mut failing = pin!(self.log_failure());
+        let mut failing = pin!(self.wait_for_log_failure());
         poll_fn(|cx| {
             // Check for a stop first, because Raft also receives it and may exit before the broker
             // does.
             if stopping.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(ExitReason::StopRequested);
+                return Poll::Ready(BrokerExitReason::StopRequested);
             }
             if let Poll::Ready(outcome) = ended.as_mut().poll(cx) {
-                return Poll::Ready(ExitReason::Terminated(outcome));
+                return Poll::Ready(BrokerExitReason::RaftOrLogEnded(outcome));
             }
             let failed = failing.as_mut().poll(cx);
             let failed = if failed.is_ready() { failed } else { metadata_loop.as_mut().poll(cx) };
             failed.map(|why| {
-                ExitReason::Terminated(Err(with_recovery_advice(
+                BrokerExitReason::RaftOrLogEnded(Err(with_recovery_advice(
                     &why,
-                    self.replicas.common.members.all.len(),
+                    self.replicas.context.members.all.len(),
                 )))
             })
         })
@@ -163,10 +170,10 @@ impl Broker {
     }
 
     /// Completes when a log has failed.
-    async fn log_failure(&self) -> io::Error {
-        let common = &self.replicas.common;
+    async fn wait_for_log_failure(&self) -> io::Error {
+        let common = &self.replicas.context;
         loop {
-            let failed = common.failure.lock().take();
+            let failed = common.first_log_failure.lock().take();
             match failed {
                 Some(why) => return why,
                 None => common.failure_signal.notified().await,
@@ -177,14 +184,16 @@ impl Broker {
     /// Opens the logs on disk, registers with the controller, and then applies metadata changes.
     /// Returns only on error.
     async fn follow_metadata(self: &Arc<Broker>) -> io::Error {
-        let clean_shutdown = match self.replicas.open_existing().await {
-            Ok(clean_shutdown) => clean_shutdown || self.own.unclean_stop == UncleanStop::Trusted,
+        let clean_shutdown = match self.replicas.open_existing_logs().await {
+            Ok(clean_shutdown) => {
+                clean_shutdown || self.settings.unclean_stop == UncleanStop::Trusted
+            }
             Err(error) => return error,
         };
-        let empty = self.replicas.all().is_empty() || !clean_shutdown;
-        self.control.register(empty).await;
-        let metadata = self.control.metadata();
-        let mut before = Arc::new(Image::default());
+        let empty = self.replicas.all_replicas().is_empty() || !clean_shutdown;
+        self.control_plane.register_broker(empty).await;
+        let metadata = self.control_plane.metadata();
+        let mut before = Arc::new(MetadataImage::default());
         let mut tasks = Vec::new();
         loop {
             let version = metadata.version();
@@ -195,13 +204,15 @@ impl Broker {
             before = image;
             if tasks.is_empty() {
                 self.host.emit(BrokerEvent::Serving);
-                tasks = self.control.spawn_tasks(empty);
-                tasks.push(self.workers[0].spawn("isr_look", check_follower_lag(self.clone())));
+                tasks = self.control_plane.spawn_tasks(empty);
+                tasks.push(
+                    self.worker_threads[0].spawn("isr_look", check_follower_lag(self.clone())),
+                );
             }
-            if self.own.discovery_interval.is_zero() {
-                metadata.changed(version).await;
+            if self.settings.discovery_interval.is_zero() {
+                metadata.wait_for_change(version).await;
             } else {
-                self.host.clock().sleep(self.own.discovery_interval).await;
+                self.host.clock().sleep(self.settings.discovery_interval).await;
             }
         }
     }
@@ -214,27 +225,27 @@ impl Broker {
     }
 
     /// Shuts down: hands over leadership, fails waiting requests and makes the logs durable.
-    async fn shut_down(&self, end: ExitReason) -> io::Result<()> {
+    async fn shut_down(&self, end: BrokerExitReason) -> io::Result<()> {
         let outcome = match end {
-            ExitReason::StopRequested => {
+            BrokerExitReason::StopRequested => {
                 let _ = self
                     .host
                     .clock()
-                    .within(SHUTDOWN_TIMEOUT, self.control.request_shutdown())
+                    .timeout(SHUTDOWN_TIMEOUT, self.control_plane.request_shutdown())
                     .await;
-                self.replicas.retire().await;
+                self.replicas.resign_for_shutdown().await;
                 self.close_connections().await;
-                self.control.raft().ended().await
+                self.control_plane.raft().ended().await
             }
-            ExitReason::Terminated(outcome) => {
-                self.replicas.retire().await;
+            BrokerExitReason::RaftOrLogEnded(outcome) => {
+                self.replicas.resign_for_shutdown().await;
                 outcome
             }
         };
         if outcome.is_ok() {
             self.replicas.close().await;
-            let intact = self.replicas.common.failure.lock().is_none();
-            if intact && self.own.unclean_stop == UncleanStop::Distrusted {
+            let intact = self.replicas.context.first_log_failure.lock().is_none();
+            if intact && self.settings.unclean_stop == UncleanStop::Distrusted {
                 self.mark_clean_shutdown().await?;
             }
         }
@@ -246,16 +257,16 @@ impl Broker {
         let open = std::mem::take(&mut *self.connections.lock());
         let mut responding = Vec::new();
         for connection in open.into_values() {
-            connection.receiving.cancel();
-            connection.queue.finish();
-            responding.push(connection.responding);
+            connection.receive_task.cancel();
+            connection.request_queue.close();
+            responding.push(connection.respond_task);
         }
         let drained = async {
             for task in responding {
                 task.join().await;
             }
         };
-        let _ = self.host.clock().within(SHUTDOWN_TIMEOUT, drained).await;
+        let _ = self.host.clock().timeout(SHUTDOWN_TIMEOUT, drained).await;
     }
 }
 
@@ -279,21 +290,23 @@ fn with_recovery_advice(why: &io::Error, brokers: usize) -> io::Error {
 /// Periodically checks every replica for lagging followers.
 async fn check_follower_lag(broker: Arc<Broker>) {
     loop {
-        broker.host.clock().sleep(broker.own.replica_lag_max / 2).await;
-        for replica in broker.replicas.all() {
+        broker.host.clock().sleep(broker.settings.replica_lag_max / 2).await;
+        for replica in broker.replicas.all_replicas() {
             replica.maybe_shrink_isr();
         }
     }
 }
 
-async fn accept(broker: Arc<Broker>, listener: Listener) {
+async fn accept_connections(broker: Arc<Broker>, listener: Listener) {
     loop {
         match listener.accept().await {
-            Ok(conn) if broker.connections.lock().len() as u64 >= broker.own.max_connections => {
+            Ok(conn)
+                if broker.connections.lock().len() as u64 >= broker.settings.max_connections =>
+            {
                 conn.split().0.abort();
             }
             Ok(conn) => spawn_connection(&broker, conn),
-            Err(_) => broker.host.clock().sleep(ACCEPT_PAUSE).await,
+            Err(_) => broker.host.clock().sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
@@ -302,7 +315,7 @@ async fn accept(broker: Arc<Broker>, listener: Listener) {
 /// cancels the other.
 fn spawn_connection(broker: &Arc<Broker>, conn: Conn) {
     let number = broker.unique_id();
-    let thread = broker.workers[number as usize % broker.workers.len()].clone();
+    let thread = broker.worker_threads[number as usize % broker.worker_threads.len()].clone();
     let peer = conn.peer().to_string();
     let (tx, rx) = conn.split();
     let line = Arc::new(RequestQueue::default());
@@ -310,26 +323,26 @@ fn spawn_connection(broker: &Arc<Broker>, conn: Conn) {
     let node = broker.clone();
     let work = thread.clone();
     let queue = line.clone();
-    let receiving = thread.spawn("receive", async move {
-        connection::receive(node.clone(), work, rx, queue).await;
+    let receive_task = thread.spawn("receive", async move {
+        connection::receive_requests(node.clone(), work, rx, queue).await;
         if let Some(open) = node.connections.lock().remove(&number) {
-            open.responding.cancel();
+            open.respond_task.cancel();
         }
     });
     let node = broker.clone();
     let work = thread.clone();
     let queue = line.clone();
-    let responding = thread.spawn("answer", async move {
+    let respond_task = thread.spawn("answer", async move {
         connection::send_responses(node.clone(), work, (tx, peer), queue).await;
         if let Some(open) = node.connections.lock().remove(&number) {
-            open.receiving.cancel();
+            open.receive_task.cancel();
         }
     });
-    open.insert(number, OpenConnection { queue: line, receiving, responding });
+    open.insert(number, OpenConnection { request_queue: line, receive_task, respond_task });
 }
 
 /// A slot for a connection that is opened on demand.
-type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Channel>>>;
+type ConnectionSlot = Arc<tokio::sync::Mutex<Option<BrokerChannel>>>;
 
 /// Connections to the other brokers, one per broker.
 struct PeerConnections {
@@ -338,7 +351,7 @@ struct PeerConnections {
     slots: Mutex<BTreeMap<Addr, ConnectionSlot>>,
 }
 
-impl Peers for PeerConnections {
+impl ControllerTransport for PeerConnections {
     fn send(
         &self,
         to: &Addr,
@@ -359,14 +372,14 @@ impl Peers for PeerConnections {
                         Some(channel) => channel.clone(),
                         None => {
                             let connecting =
-                                Channel::connect(&host, &thread, &to, "broker", within);
+                                BrokerChannel::connect(&host, &thread, &to, "broker", within);
                             known.insert(connecting.await?).clone()
                         }
                     }
                 };
                 call_controller(&channel, request).await
             };
-            match host.clock().within(within, call).await {
+            match host.clock().timeout(within, call).await {
                 Some(response) => response,
                 None => {
                     // Drop the connection after a timeout, because it may be half-open.
@@ -379,7 +392,7 @@ impl Peers for PeerConnections {
 }
 
 async fn call_controller(
-    channel: &Channel,
+    channel: &BrokerChannel,
     request: ControllerRequest,
 ) -> io::Result<ControllerResponse> {
     Ok(match request {

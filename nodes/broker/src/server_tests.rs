@@ -25,15 +25,17 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use crate::batch::{Codec, Record, encode};
-use crate::wire::{ProducedTopic, ZeroCopyFetch, ZeroCopyProduce, text, topic_name};
+use crate::batch::{Codec, Record, encode_batch};
+use crate::wire::{
+    ProduceTopicBatches, ZeroCopyFetchRequest, ZeroCopyProduceRequest, str_bytes, topic_name,
+};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a broker, runs `work` with a connection to it, and returns the result.
 fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     name: &str,
-    work: impl FnOnce(Channel) -> F + Send + 'static,
+    work: impl FnOnce(BrokerChannel) -> F + Send + 'static,
 ) -> T {
     let dir = std::env::temp_dir().join(format!("wavetank-{name}-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
@@ -55,21 +57,21 @@ fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     machine.host().thread("test").spawn("test", async move {
         let thread = host.thread("test");
         let channel = loop {
-            match Channel::connect(&host, &thread, &client_addr, "test", TIMEOUT).await {
+            match BrokerChannel::connect(&host, &thread, &client_addr, "test", TEST_TIMEOUT).await {
                 Ok(channel) => break channel,
                 Err(_) => host.clock().sleep(Duration::from_millis(10)).await,
             }
         };
         let _ = tx.send(work(channel).await);
     });
-    let out = rx.recv_timeout(TIMEOUT).expect("the test should finish before the timeout");
+    let out = rx.recv_timeout(TEST_TIMEOUT).expect("the test should finish before the timeout");
     machine.shutdown();
     let _ = std::fs::remove_dir_all(dir);
     out
 }
 
-async fn create(
-    channel: &Channel,
+async fn create_topic(
+    channel: &BrokerChannel,
     name: &str,
     partitions: i32,
     replication_factor: i16,
@@ -83,24 +85,28 @@ async fn create(
     (response.error_code, response.error_message.map(|why| why.to_string()).unwrap_or_default())
 }
 
-async fn produce(channel: &Channel, name: &str, batch: Bytes) -> PartitionProduceResponse {
-    produce_as(9, channel, name, batch).await
+async fn produce(channel: &BrokerChannel, name: &str, batch: Bytes) -> PartitionProduceResponse {
+    produce_with_version(9, channel, name, batch).await
 }
 
-async fn produce_as(
+async fn produce_with_version(
     version: i16,
-    channel: &Channel,
+    channel: &BrokerChannel,
     name: &str,
     batch: Bytes,
 ) -> PartitionProduceResponse {
-    let topics = vec![ProducedTopic { name: text(name), partitions: vec![(0, batch)] }];
-    let produced = ZeroCopyProduce { acks: -1, timeout_ms: 10_000, topics };
+    let topics = vec![ProduceTopicBatches { name: str_bytes(name), partitions: vec![(0, batch)] }];
+    let produced = ZeroCopyProduceRequest { acks: -1, timeout_ms: 10_000, topics };
     let response = channel.call(version, &produced).await.unwrap();
     response.responses[0].partition_responses[0].clone()
 }
 
 fn single_record_batch(codec: Codec) -> Bytes {
-    encode(&[Record { value: Some(vec![b'v'; 100].into()), ..Record::default() }], codec, None)
+    encode_batch(
+        &[Record { value: Some(vec![b'v'; 100].into()), ..Record::default() }],
+        codec,
+        None,
+    )
 }
 
 #[test]
@@ -108,7 +114,7 @@ fn new_topic_accepts_records_and_oversized_batch_keeps_connection_open() {
     with_broker("first", |channel| async move {
         for number in 0..10 {
             let name = format!("new-{number}");
-            assert_eq!(create(&channel, &name, 3, 1).await, (0, String::new()));
+            assert_eq!(create_topic(&channel, &name, 3, 1).await, (0, String::new()));
             assert_eq!(
                 produce(&channel, &name, single_record_batch(Codec::None)).await.error_code,
                 0,
@@ -133,7 +139,7 @@ fn new_topic_accepts_records_and_oversized_batch_keeps_connection_open() {
 }
 
 /// Produces one record and returns the error code and base offset.
-async fn produce_one(channel: &Channel) -> (i16, i64) {
+async fn produce_one_record(channel: &BrokerChannel) -> (i16, i64) {
     let response = produce(channel, "t", single_record_batch(Codec::None)).await;
     (response.error_code, response.base_offset)
 }
@@ -142,16 +148,16 @@ async fn produce_one(channel: &Channel) -> (i16, i64) {
 fn recreated_topic_starts_empty() {
     with_broker("deleted", |channel| async move {
         for _ in 0..3 {
-            assert_eq!(create(&channel, "t", 2, 1).await, (0, String::new()));
+            assert_eq!(create_topic(&channel, "t", 2, 1).await, (0, String::new()));
             assert_eq!(
-                [produce_one(&channel).await, produce_one(&channel).await],
+                [produce_one_record(&channel).await, produce_one_record(&channel).await],
                 [(0, 0), (0, 1)]
             );
             let names = vec![topic_name("t")];
             let request = DeleteTopicsRequest::default().with_topic_names(names);
             let response = channel.call(5, &request.with_timeout_ms(10_000)).await.unwrap();
             assert_eq!(response.responses[0].error_code, 0);
-            assert_eq!(produce_one(&channel).await, (3, -1), "UNKNOWN_TOPIC_OR_PARTITION");
+            assert_eq!(produce_one_record(&channel).await, (3, -1), "UNKNOWN_TOPIC_OR_PARTITION");
         }
     });
 }
@@ -179,7 +185,7 @@ fn log_failure_includes_recovery_advice() {
 #[test]
 fn create_topics_errors_explain_the_cause() {
     with_broker("texts", |channel| async move {
-        create(&channel, "t", 1, 1).await;
+        create_topic(&channel, "t", 1, 1).await;
         let cases = [
             ("t", 1, 1, 36, "there is a topic `t` already"),
             ("a/b", 1, 1, 17, "invalid topic name `a/b`"),
@@ -188,7 +194,7 @@ fn create_topics_errors_explain_the_cause() {
             ("u", 1, 0, 38, "the replication factor must be at least 1"),
         ];
         for (name, partitions, replication_factor, code, expected) in cases {
-            let response = create(&channel, name, partitions, replication_factor).await;
+            let response = create_topic(&channel, name, partitions, replication_factor).await;
             assert!(response.0 == code && response.1.contains(expected), "{response:?}");
         }
     });
@@ -197,12 +203,13 @@ fn create_topics_errors_explain_the_cause() {
 #[test]
 fn unsupported_and_unknown_cases_match_kafka() {
     with_broker("codes", |channel| async move {
-        create(&channel, "t", 1, 1).await;
+        create_topic(&channel, "t", 1, 1).await;
         produce(&channel, "t", single_record_batch(Codec::None)).await;
         // Produce versions before 7 must not send zstd batches.
         for (version, code) in [(6, 76), (7, 0)] {
             let response =
-                produce_as(version, &channel, "t", single_record_batch(Codec::Zstd)).await;
+                produce_with_version(version, &channel, "t", single_record_batch(Codec::Zstd))
+                    .await;
             assert_eq!(response.error_code, code, "version {version}");
         }
 
@@ -231,16 +238,17 @@ fn unsupported_and_unknown_cases_match_kafka() {
                 .with_replica_id((-1).into())
                 .with_max_bytes(1 << 20)
                 .with_topics(vec![topic.with_partitions(vec![part])]);
-            let response = channel.call(version, &ZeroCopyFetch(request)).await.unwrap();
+            let response = channel.call(version, &ZeroCopyFetchRequest(request)).await.unwrap();
             let part = &response.topics[0].partitions[0];
-            found.push((part.error, part.watermark, !part.records.is_empty()));
+            found.push((part.error_code, part.high_watermark, !part.records.is_empty()));
         }
         assert_eq!(found, [(0, 2, true), (76, -1, false), (0, 2, true)]);
 
         // This broker coordinates groups. A request for a transaction coordinator fails
         // immediately.
-        let request =
-            |kind: i8| FindCoordinatorRequest::default().with_key(text("x")).with_key_type(kind);
+        let request = |kind: i8| {
+            FindCoordinatorRequest::default().with_key(str_bytes("x")).with_key_type(kind)
+        };
         let response = channel.call(2, &request(0)).await.unwrap();
         assert_eq!((response.error_code, response.node_id.0, &*response.host), (0, 1, "127.0.0.1"));
         let response = channel.call(2, &request(1)).await.unwrap();
@@ -252,7 +260,7 @@ fn unsupported_and_unknown_cases_match_kafka() {
 #[test]
 fn delete_records_is_limited_by_high_watermark() {
     with_broker("deletes", |channel| async move {
-        create(&channel, "t", 1, 1).await;
+        create_topic(&channel, "t", 1, 1).await;
         for _ in 0..3 {
             produce(&channel, "t", single_record_batch(Codec::None)).await;
         }
@@ -283,9 +291,9 @@ fn delete_records_is_limited_by_high_watermark() {
             let topic = FetchTopic::default().with_topic(topic_name("t"));
             let topic = topic.with_partitions(vec![part.with_partition_max_bytes(1 << 20)]);
             let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-            let request = ZeroCopyFetch(request.with_replica_id((-1).into()));
+            let request = ZeroCopyFetchRequest(request.with_replica_id((-1).into()));
             let response = channel.call(9, &request).await.unwrap();
-            assert_eq!(response.topics[0].partitions[0].error, code, "{offset}");
+            assert_eq!(response.topics[0].partitions[0].error_code, code, "{offset}");
         }
     });
 }

@@ -24,14 +24,14 @@ use std::time::Duration;
 use host::{Host, Mono, Mutex, Reservation, Thread, Work};
 use tokio::sync::{Notify, oneshot};
 
-use crate::config::{Own, WatermarkUpdate as How};
-use crate::control::{AlterError, Control};
+use crate::config::{BrokerSettings, WatermarkUpdate as How};
+use crate::control::{AlterPartitionError, ControlPlane};
 use crate::event::BrokerEvent;
 use crate::place::PartitionId;
 
 /// The memory charged per pending task, for its future, its queue entry and its batch's partition
 /// id.
-const TASK_BYTES: u64 = 512;
+const PROPOSAL_TASK_BYTES: u64 = 512;
 
 /// The metadata store that receives high watermark updates.
 pub(crate) trait WatermarkStore: Send + Sync + 'static {
@@ -43,13 +43,13 @@ pub(crate) trait WatermarkStore: Send + Sync + 'static {
     -> impl Future<Output = io::Result<()>> + Send;
 }
 
-impl WatermarkStore for Control {
+impl WatermarkStore for ControlPlane {
     fn set_local(&self, place: &PartitionId, end: i64) {
-        self.metadata().set_watermark(place, end);
+        self.metadata().raise_local_watermark(place, end);
     }
 
     async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
-        self.log_watermarks(&ends).await.map_err(|AlterError(code)| {
+        self.persist_watermarks(&ends).await.map_err(|AlterPartitionError(code)| {
             io::Error::other(format!(
                 "the metadata log rejected a high watermark update with error code {code}"
             ))
@@ -61,42 +61,42 @@ type ProposalResult = Result<(), io::ErrorKind>;
 
 /// High watermark updates that have not been proposed yet.
 #[derive(Default)]
-struct Pending {
-    ends: BTreeMap<PartitionId, i64>,
+struct PendingWatermarks {
+    by_partition: BTreeMap<PartitionId, i64>,
     waiters: Vec<oneshot::Sender<ProposalResult>>,
 }
 
 /// The count and memory reservation of unfinished proposal tasks in `spawned` mode.
 #[derive(Default)]
-struct ProposalTasks {
-    tasks: u64,
-    claim: Option<Reservation>,
+struct ProposalTaskUsage {
+    task_count: u64,
+    memory_reservation: Option<Reservation>,
 }
 
-struct Inner<M> {
+struct WatermarkUpdaterShared<M> {
     mode: How,
     host: Host,
-    metadata: M,
-    pending: Mutex<Pending>,
+    store: M,
+    pending: Mutex<PendingWatermarks>,
     pending_changed: Notify,
     /// The lock that all spawned proposal tasks contend for.
     proposal_lock: tokio::sync::Mutex<()>,
-    proposal_tasks: Mutex<ProposalTasks>,
+    proposal_tasks: Mutex<ProposalTaskUsage>,
 }
 
 /// Propagates the high watermarks of a broker's partitions to the metadata. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Watermarks<M>(Arc<Inner<M>>);
+pub(crate) struct WatermarkUpdater<M>(Arc<WatermarkUpdaterShared<M>>);
 
-impl<M: WatermarkStore> Watermarks<M> {
+impl<M: WatermarkStore> WatermarkUpdater<M> {
     /// Applies the broker's settings. In `logged` and `background` modes, also starts the proposer
     /// task on the `watermark` thread.
-    pub(crate) fn start(host: &Host, own: &Own, metadata: M) -> Watermarks<M> {
+    pub(crate) fn start(host: &Host, own: &BrokerSettings, store: M) -> WatermarkUpdater<M> {
         let mode = own.watermark_update;
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(WatermarkUpdaterShared {
             mode,
             host: host.clone(),
-            metadata,
+            store,
             pending: Mutex::default(),
             pending_changed: Notify::new(),
             proposal_lock: tokio::sync::Mutex::new(()),
@@ -111,7 +111,7 @@ impl<M: WatermarkStore> Watermarks<M> {
             }
             _ => {}
         }
-        Watermarks(inner)
+        WatermarkUpdater(inner)
     }
 
     /// Records that the high watermark is now `end`. A task on `thread` must call this before it
@@ -134,11 +134,11 @@ impl<M: WatermarkStore> Watermarks<M> {
             inner.propose_and_wait(place, end).await?;
         } else {
             let apply = Work { kind: "metadata_apply", bytes: 0 };
-            thread.run(apply, || inner.metadata.set_local(place, end)).await;
+            thread.run(apply, || inner.store.set_local(place, end)).await;
         }
         match inner.mode {
             How::Spawned => {
-                inner.clone().spawn(thread, place.clone(), end).await;
+                inner.clone().spawn_proposal_task(thread, place.clone(), end).await;
                 return Ok(());
             }
             How::Background => inner.add_pending(place.clone(), end),
@@ -149,7 +149,7 @@ impl<M: WatermarkStore> Watermarks<M> {
     }
 }
 
-impl<M: WatermarkStore> Inner<M> {
+impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
     /// Emits `WatermarkNoted` with the duration of the blocking part of the update.
     fn emit_updated(&self, place: PartitionId, end: i64, started_at: Mono) {
         let took = self.host.now().since(started_at);
@@ -162,7 +162,7 @@ impl<M: WatermarkStore> Inner<M> {
         let (tx, rx) = oneshot::channel();
         {
             let mut pending = self.pending.lock();
-            raise(&mut pending.ends, place.clone(), end);
+            raise_watermark(&mut pending.by_partition, place.clone(), end);
             pending.waiters.push(tx);
         }
         self.pending_changed.notify_one();
@@ -176,11 +176,12 @@ impl<M: WatermarkStore> Inner<M> {
     async fn propose_continuously(self: Arc<Self>) {
         loop {
             self.pending_changed.notified().await;
-            let Pending { ends, waiters } = std::mem::take(&mut *self.pending.lock());
+            let PendingWatermarks { by_partition, waiters } =
+                std::mem::take(&mut *self.pending.lock());
             if waiters.is_empty() {
                 continue;
             }
-            let outcome = self.metadata.propose(ends.into_iter().collect()).await;
+            let outcome = self.store.propose(by_partition.into_iter().collect()).await;
             let result = outcome.map_err(|why| why.kind());
             for waiter in waiters {
                 let _ = waiter.send(result);
@@ -189,7 +190,7 @@ impl<M: WatermarkStore> Inner<M> {
     }
 
     fn add_pending(&self, place: PartitionId, end: i64) {
-        raise(&mut self.pending.lock().ends, place, end);
+        raise_watermark(&mut self.pending.lock().by_partition, place, end);
     }
 
     /// Proposes the changed watermarks once per `interval`. Failed updates are retried in the next
@@ -197,15 +198,16 @@ impl<M: WatermarkStore> Inner<M> {
     async fn propose_periodically(self: Arc<Self>, interval: Duration) {
         loop {
             self.host.clock().sleep(interval).await;
-            let ends: Vec<_> = std::mem::take(&mut self.pending.lock().ends).into_iter().collect();
-            if !ends.is_empty() && self.metadata.propose(ends.clone()).await.is_err() {
+            let ends: Vec<_> =
+                std::mem::take(&mut self.pending.lock().by_partition).into_iter().collect();
+            if !ends.is_empty() && self.store.propose(ends.clone()).await.is_err() {
                 ends.into_iter().for_each(|(place, end)| self.add_pending(place, end));
             }
         }
     }
 
     /// Spawns a detached task that proposes the update.
-    async fn spawn(self: Arc<Self>, thread: &Thread, place: PartitionId, end: i64) {
+    async fn spawn_proposal_task(self: Arc<Self>, thread: &Thread, place: PartitionId, end: i64) {
         self.adjust_task_count(1);
         let task_thread = thread.clone();
         let start = Work { kind: "task_spawn", bytes: 0 };
@@ -219,7 +221,7 @@ impl<M: WatermarkStore> Inner<M> {
                 task_thread.block(held).await;
                 self.emit_updated(place.clone(), end, started_at);
                 // A failed proposal is ignored.
-                let _ = self.metadata.propose(vec![(place, end)]).await;
+                let _ = self.store.propose(vec![(place, end)]).await;
                 self.adjust_task_count(-1);
             })
         };
@@ -229,18 +231,18 @@ impl<M: WatermarkStore> Inner<M> {
     /// Adjusts the number of proposal tasks by `delta` and updates their memory reservation.
     fn adjust_task_count(&self, delta: i64) {
         let mut proposal_tasks = self.proposal_tasks.lock();
-        proposal_tasks.tasks = proposal_tasks.tasks.saturating_add_signed(delta);
-        let bytes = proposal_tasks.tasks * TASK_BYTES;
+        proposal_tasks.task_count = proposal_tasks.task_count.saturating_add_signed(delta);
+        let bytes = proposal_tasks.task_count * PROPOSAL_TASK_BYTES;
         // The task runs even if the reservation fails, because memory is not checked before
         // spawning.
-        match &mut proposal_tasks.claim {
-            Some(claim) => drop(claim.set(bytes)),
-            none => *none = self.host.memory().claim("watermark tasks", bytes).ok(),
+        match &mut proposal_tasks.memory_reservation {
+            Some(claim) => drop(claim.resize(bytes)),
+            none => *none = self.host.memory().reserve("watermark tasks", bytes).ok(),
         }
     }
 }
 
-fn raise(ends: &mut BTreeMap<PartitionId, i64>, place: PartitionId, end: i64) {
+fn raise_watermark(ends: &mut BTreeMap<PartitionId, i64>, place: PartitionId, end: i64) {
     let known = ends.entry(place).or_insert(end);
     *known = end.max(*known);
 }

@@ -6,32 +6,32 @@ use host::real::Machine;
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::config::own;
+use crate::config::settings_with;
 
 #[derive(Default)]
-struct RecordedCalls {
-    local: Vec<(PartitionId, i64)>,
-    proposed: Vec<Vec<(PartitionId, i64)>>,
+struct RecordedStoreCalls {
+    set_local_calls: Vec<(PartitionId, i64)>,
+    propose_calls: Vec<Vec<(PartitionId, i64)>>,
 }
 
-/// A mock metadata store. Each proposal waits for a permit, and the next `rejections` proposals
+/// A mock metadata store. Each proposal waits for a permit, and the next `rejections_left` proposals
 /// fail.
 #[derive(Clone)]
-struct MockStore {
-    calls: Arc<Mutex<RecordedCalls>>,
-    permits: Arc<Semaphore>,
-    rejections: Arc<Mutex<u64>>,
+struct MockWatermarkStore {
+    calls: Arc<Mutex<RecordedStoreCalls>>,
+    proposal_permits: Arc<Semaphore>,
+    rejections_left: Arc<Mutex<u64>>,
 }
 
-impl WatermarkStore for MockStore {
+impl WatermarkStore for MockWatermarkStore {
     fn set_local(&self, place: &PartitionId, end: i64) {
-        self.calls.lock().local.push((place.clone(), end));
+        self.calls.lock().set_local_calls.push((place.clone(), end));
     }
 
     async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
-        self.calls.lock().proposed.push(ends);
-        self.permits.acquire().await.expect("the semaphore is open").forget();
-        let mut rejections = self.rejections.lock();
+        self.calls.lock().propose_calls.push(ends);
+        self.proposal_permits.acquire().await.expect("the semaphore is open").forget();
+        let mut rejections = self.rejections_left.lock();
         if *rejections > 0 {
             *rejections -= 1;
             return Err(io::ErrorKind::TimedOut.into());
@@ -40,20 +40,24 @@ impl WatermarkStore for MockStore {
     }
 }
 
-struct Fixture {
+struct WatermarkFixture {
     machine: Machine,
-    store: MockStore,
-    watermarks: Watermarks<MockStore>,
+    store: MockWatermarkStore,
+    watermarks: WatermarkUpdater<MockWatermarkStore>,
 }
 
-impl Fixture {
-    fn new(settings: &[(&str, &str)]) -> Fixture {
+impl WatermarkFixture {
+    fn new(settings: &[(&str, &str)]) -> WatermarkFixture {
         let machine = Machine::diskless("n1").start().unwrap();
-        let own = own(settings);
-        let permits = Arc::new(Semaphore::new(0));
-        let store = MockStore { calls: Arc::default(), permits, rejections: Arc::default() };
-        let watermarks = Watermarks::start(&machine.host(), &own, store.clone());
-        Fixture { machine, store, watermarks }
+        let own = settings_with(settings);
+        let proposal_permits = Arc::new(Semaphore::new(0));
+        let store = MockWatermarkStore {
+            calls: Arc::default(),
+            proposal_permits,
+            rejections_left: Arc::default(),
+        };
+        let watermarks = WatermarkUpdater::start(&machine.host(), &own, store.clone());
+        WatermarkFixture { machine, store, watermarks }
     }
 
     /// Updates the high watermark on the worker thread. The returned receiver yields the result.
@@ -69,7 +73,7 @@ impl Fixture {
         rx
     }
 
-    fn wait_until(&self, what: &str, condition: impl Fn(&RecordedCalls) -> bool) {
+    fn wait_until(&self, what: &str, condition: impl Fn(&RecordedStoreCalls) -> bool) {
         for _ in 0..2_000 {
             if condition(&self.store.calls.lock()) {
                 return;
@@ -80,35 +84,36 @@ impl Fixture {
     }
 
     fn proposals(&self) -> Vec<Vec<(PartitionId, i64)>> {
-        self.store.calls.lock().proposed.clone()
+        self.store.calls.lock().propose_calls.clone()
     }
 }
 
-fn place(partition: u32) -> PartitionId {
+fn test_partition_id(partition: u32) -> PartitionId {
     PartitionId::new("t", partition)
 }
 
 #[test]
 fn none_mode_sends_no_update() {
-    let bench = Fixture::new(&[("watermark_update", "none")]);
-    bench.update(&place(0), 5).blocking_recv().unwrap().unwrap();
-    assert!(bench.proposals().is_empty() && bench.store.calls.lock().local.is_empty());
+    let bench = WatermarkFixture::new(&[("watermark_update", "none")]);
+    bench.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
+    assert!(bench.proposals().is_empty() && bench.store.calls.lock().set_local_calls.is_empty());
 }
 
 #[test]
 fn direct_mode_updates_memory_and_never_proposes() {
-    let bench = Fixture::new(&[("watermark_update", "direct")]);
-    bench.update(&place(0), 5).blocking_recv().unwrap().unwrap();
-    assert_eq!(bench.store.calls.lock().local, [(place(0), 5)]);
+    let bench = WatermarkFixture::new(&[("watermark_update", "direct")]);
+    bench.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
+    assert_eq!(bench.store.calls.lock().set_local_calls, [(test_partition_id(0), 5)]);
     assert!(bench.proposals().is_empty());
 }
 
 #[test]
 fn logged_mode_waits_for_commit_and_batches_pending_updates() {
-    let bench = Fixture::new(&[("watermark_update", "logged")]);
-    let mut first = bench.update(&place(0), 1);
-    bench.wait_until("the first proposal", |calls| calls.proposed.len() == 1);
-    let rest: Vec<_> = (2..=9).map(|end| bench.update(&place(end as u32 % 2), end)).collect();
+    let bench = WatermarkFixture::new(&[("watermark_update", "logged")]);
+    let mut first = bench.update(&test_partition_id(0), 1);
+    bench.wait_until("the first proposal", |calls| calls.propose_calls.len() == 1);
+    let rest: Vec<_> =
+        (2..=9).map(|end| bench.update(&test_partition_id(end as u32 % 2), end)).collect();
     // The worker is a single thread, so all updates are pending once this marker task has run.
     let (tx, rx) = oneshot::channel::<()>();
     bench.machine.host().thread("worker").spawn("marker", async move {
@@ -116,34 +121,37 @@ fn logged_mode_waits_for_commit_and_batches_pending_updates() {
     });
     rx.blocking_recv().unwrap();
     assert!(first.try_recv().is_err(), "acknowledged before the metadata commit");
-    bench.store.permits.add_permits(2);
+    bench.store.proposal_permits.add_permits(2);
     first.blocking_recv().unwrap().unwrap();
     rest.into_iter().for_each(|rx| rx.blocking_recv().unwrap().unwrap());
-    let expected = [vec![(place(0), 1)], vec![(place(0), 8), (place(1), 9)]];
+    let expected = [
+        vec![(test_partition_id(0), 1)],
+        vec![(test_partition_id(0), 8), (test_partition_id(1), 9)],
+    ];
     assert_eq!(bench.proposals(), expected);
 }
 
 #[test]
 fn logged_mode_returns_a_failed_proposal_to_the_caller() {
-    let bench = Fixture::new(&[("watermark_update", "logged")]);
-    *bench.store.rejections.lock() = 1;
-    bench.store.permits.add_permits(2);
-    let error = bench.update(&place(0), 1).blocking_recv().unwrap().unwrap_err();
+    let bench = WatermarkFixture::new(&[("watermark_update", "logged")]);
+    *bench.store.rejections_left.lock() = 1;
+    bench.store.proposal_permits.add_permits(2);
+    let error = bench.update(&test_partition_id(0), 1).blocking_recv().unwrap().unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-    bench.update(&place(0), 2).blocking_recv().unwrap().unwrap();
+    bench.update(&test_partition_id(0), 2).blocking_recv().unwrap().unwrap();
 }
 
 #[test]
 fn spawned_mode_proposes_each_batch_without_waiting() {
-    let bench = Fixture::new(&[("watermark_update", "spawned")]);
+    let bench = WatermarkFixture::new(&[("watermark_update", "spawned")]);
     for end in 1..=20 {
-        bench.update(&place(0), end).blocking_recv().unwrap().unwrap();
+        bench.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
     }
     // No proposal is committed yet, and each has a task that holds memory.
-    bench.wait_until("all proposals", |calls| calls.proposed.len() == 20);
-    assert_eq!(bench.machine.host().memory().used(), 20 * TASK_BYTES);
-    assert_eq!(bench.store.calls.lock().local.len(), 20);
-    bench.store.permits.add_permits(20);
+    bench.wait_until("all proposals", |calls| calls.propose_calls.len() == 20);
+    assert_eq!(bench.machine.host().memory().used(), 20 * PROPOSAL_TASK_BYTES);
+    assert_eq!(bench.store.calls.lock().set_local_calls.len(), 20);
+    bench.store.proposal_permits.add_permits(20);
     bench.wait_until("finished tasks to release their memory", |_| {
         bench.machine.host().memory().used() == 0
     });
@@ -151,16 +159,19 @@ fn spawned_mode_proposes_each_batch_without_waiting() {
 
 #[test]
 fn background_mode_proposes_the_latest_value_and_retries() {
-    let bench = Fixture::new(&[("watermark_update", "background"), ("watermark_interval", "30ms")]);
-    *bench.store.rejections.lock() = 1;
+    let bench = WatermarkFixture::new(&[
+        ("watermark_update", "background"),
+        ("watermark_interval", "30ms"),
+    ]);
+    *bench.store.rejections_left.lock() = 1;
     for end in 1..=20 {
-        bench.update(&place(0), end).blocking_recv().unwrap().unwrap();
+        bench.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
     }
-    bench.wait_until("a proposal", |calls| !calls.proposed.is_empty());
-    bench.store.permits.add_permits(10);
-    bench.wait_until("a retry after the rejection", |calls| calls.proposed.len() >= 2);
+    bench.wait_until("a proposal", |calls| !calls.propose_calls.is_empty());
+    bench.store.proposal_permits.add_permits(10);
+    bench.wait_until("a retry after the rejection", |calls| calls.propose_calls.len() >= 2);
     let first = bench.proposals()[0].clone();
     let last = bench.proposals().pop().unwrap();
     assert!(first.len() == 1 && first[0].1 <= 20, "{first:?}");
-    assert_eq!(last, [(place(0), 20)]);
+    assert_eq!(last, [(test_partition_id(0), 20)]);
 }

@@ -32,61 +32,62 @@ use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Request as KafkaRequest, StrBytes,
 };
 
-pub(crate) use unsupported::{api_versions, unsupported_version_response};
+pub(crate) use unsupported::{api_versions_response, unsupported_version_response};
 pub(crate) use zero_copy::{
-    FetchResult, FetchedPartition, FetchedTopic, ProducedTopic, ZeroCopyFetch, ZeroCopyProduce,
+    FetchedPartition, FetchedTopic, ProduceTopicBatches, ZeroCopyFetchRequest,
+    ZeroCopyFetchResponse, ZeroCopyProduceRequest,
 };
 
-use crate::api::{self, Api};
-use crate::batch::Limits;
-use reader::{ParseError, Reader};
+use crate::api::{self, KafkaApi};
+use crate::batch::SizeLimits;
+use reader::{ParseError, WireReader};
 
 /// Converts a string to the protocol's string type.
-pub(crate) fn text(text: &str) -> StrBytes {
+pub(crate) fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_string())
 }
 
 /// Converts a string to a `TopicName`.
 pub(crate) fn topic_name(name: &str) -> TopicName {
-    TopicName(text(name))
+    TopicName(str_bytes(name))
 }
 
 /// A validated and decoded request.
 #[derive(Debug)]
-pub(crate) struct Request {
+pub(crate) struct DecodedRequest {
     /// The API key.
-    pub(crate) api: ApiKey,
+    pub(crate) api_key: ApiKey,
     /// The API version, which is one that the broker supports.
     pub(crate) version: i16,
     /// The correlation id, which the response echoes.
-    pub(crate) correlation: i32,
+    pub(crate) correlation_id: i32,
     /// The request body.
     pub(crate) body: RequestKind,
     /// The client id. It is kept only for JoinGroup, and is empty otherwise.
-    pub(crate) client: String,
+    pub(crate) client_id: String,
 }
 
 /// The reason that a frame is not a supported request.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Malformed {
+pub(crate) enum RequestParseError {
     /// The frame is not a valid request. The connection must be closed.
-    Frame(&'static str),
+    InvalidFrame(&'static str),
     /// The request's version is unsupported. [`unsupported_version_response`] may have a response
     /// for it.
-    UnsupportedVersion(UnsupportedRequest),
+    UnsupportedVersion(UnsupportedVersionRequest),
 }
 
 /// A request with an unsupported version. Only its header has been read.
 #[derive(Debug, PartialEq)]
-pub(crate) struct UnsupportedRequest {
+pub(crate) struct UnsupportedVersionRequest {
     /// The API key.
-    pub(crate) api: ApiKey,
+    pub(crate) api_key: ApiKey,
     /// The API version.
     pub(crate) version: i16,
     /// The correlation id, which the response echoes.
-    pub(crate) correlation: i32,
+    pub(crate) correlation_id: i32,
     /// The bytes after the correlation id.
-    rest: Chunks,
+    unparsed_bytes: Chunks,
 }
 
 macro_rules! kinds {
@@ -110,64 +111,69 @@ api::with_apis!(kinds);
 
 /// Parses a request. The whole request is validated before it is decoded. Records share the frame's
 /// memory.
-pub(crate) fn request(frame: impl Into<Chunks>, limits: &Limits) -> Result<Request, Malformed> {
+pub(crate) fn parse_request(
+    frame: impl Into<Chunks>,
+    limits: &SizeLimits,
+) -> Result<DecodedRequest, RequestParseError> {
     let frame = frame.into();
-    if frame.len() > limits.request as u64 {
-        return Err(Malformed::Frame("request exceeds the size limit"));
+    if frame.len() > limits.request_max as u64 {
+        return Err(RequestParseError::InvalidFrame("request exceeds the size limit"));
     }
-    let mut reader = Reader::new(frame.parts());
-    let (key, version, correlation) = read_header(&mut reader).map_err(Malformed::Frame)?;
-    let Some(api) = api::find(key) else {
-        return Err(Malformed::Frame("request has an unknown API key"));
+    let mut reader = WireReader::new(frame.parts());
+    let (key, version, correlation_id) =
+        read_request_header(&mut reader).map_err(RequestParseError::InvalidFrame)?;
+    let Some(api) = api::find_api(key) else {
+        return Err(RequestParseError::InvalidFrame("request has an unknown API key"));
     };
-    if !(api.served.0..=api.served.1).contains(&version) {
-        let api = api.key;
-        let rest = rest(&frame, &reader);
-        return Err(Malformed::UnsupportedVersion(UnsupportedRequest {
-            api,
+    if !(api.served_versions.0..=api.served_versions.1).contains(&version) {
+        let api_key = api.key;
+        let unparsed_bytes = unread_bytes(&frame, &reader);
+        return Err(RequestParseError::UnsupportedVersion(UnsupportedVersionRequest {
+            api_key,
             version,
-            correlation,
-            rest,
+            correlation_id,
+            unparsed_bytes,
         }));
     }
-    let client = reader.text().map_err(Malformed::Frame)?;
+    let client = reader.read_nullable_string().map_err(RequestParseError::InvalidFrame)?;
     let client = client.filter(|_| api.key == ApiKey::JoinGroup);
-    let client = client.map_or_else(String::new, |client| client.into_owned());
-    if version >= api.request.flexible {
-        reader.header_tags().map_err(Malformed::Frame)?;
+    let client_id = client.map_or_else(String::new, |client| client.into_owned());
+    if version >= api.request_schema.first_flexible_version {
+        reader.skip_header_tags().map_err(RequestParseError::InvalidFrame)?;
     }
     // Trailing bytes are ignored, as in Kafka. librdkafka 2.16 sends some.
-    reader::validate(reader.clone(), api.request, version).map_err(Malformed::Frame)?;
+    reader::validate_message(reader.clone(), api.request_schema, version)
+        .map_err(RequestParseError::InvalidFrame)?;
     let body = match api.key {
         ApiKey::Produce => {
             zero_copy::decode_produce(&frame, reader, version).ok().map(RequestKind::Produce)
         }
-        key => decode_request(key, &mut rest(&frame, &reader).to_bytes(), version),
+        key => decode_request(key, &mut unread_bytes(&frame, &reader).to_bytes(), version),
     };
-    let body = body.ok_or(Malformed::Frame("failed to decode the request"))?;
-    Ok(Request { api: api.key, version, correlation, body, client })
+    let body = body.ok_or(RequestParseError::InvalidFrame("failed to decode the request"))?;
+    Ok(DecodedRequest { api_key: api.key, version, correlation_id, body, client_id })
 }
 
 /// Returns the unread part of `frame`.
-fn rest(frame: &Chunks, reader: &Reader<'_>) -> Chunks {
-    let left = reader.left() as u64;
+fn unread_bytes(frame: &Chunks, reader: &WireReader<'_>) -> Chunks {
+    let left = reader.remaining_bytes() as u64;
     frame.slice(frame.len() - left, left)
 }
 
-fn read_header(reader: &mut Reader<'_>) -> Result<(i16, i16, i32), ParseError> {
-    Ok((reader.i16()?, reader.i16()?, reader.i32()?))
+fn read_request_header(reader: &mut WireReader<'_>) -> Result<(i16, i16, i32), ParseError> {
+    Ok((reader.read_i16()?, reader.read_i16()?, reader.read_i32()?))
 }
 
 /// Encodes a response as a frame. Fails if `version` cannot represent `body`.
-pub(crate) fn response<R: Encodable + HeaderVersion>(
+pub(crate) fn encode_response<R: Encodable + HeaderVersion>(
     version: i16,
     correlation: i32,
     body: &R,
 ) -> io::Result<Chunks> {
-    let size = body.compute_size(version).map_err(encode_error)?;
+    let size = body.compute_size(version).map_err(to_encode_error)?;
     let mut out = BytesMut::with_capacity(5 + size);
     write_response_header(&mut out, R::header_version(version) > 0, correlation);
-    body.encode(&mut out, version).map_err(encode_error)?;
+    body.encode(&mut out, version).map_err(to_encode_error)?;
     Ok(out.freeze().into())
 }
 
@@ -178,19 +184,19 @@ fn write_response_header(out: &mut impl BufMut, flexible: bool, correlation: i32
     }
 }
 
-fn encode_error(why: impl std::fmt::Display) -> io::Error {
+fn to_encode_error(why: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why.to_string())
 }
 
 /// A response type that can be decoded from a validated frame.
 pub(crate) trait DecodeResponse: Sized {
     /// Decodes the response from `body`, a reader positioned within `frame`.
-    fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<Self, ParseError>;
+    fn read(frame: &Chunks, body: WireReader<'_>, version: i16) -> Result<Self, ParseError>;
 }
 
 impl<R: Decodable> DecodeResponse for R {
-    fn read(frame: &Chunks, body: Reader<'_>, version: i16) -> Result<R, ParseError> {
-        let mut bytes = rest(frame, &body).to_bytes();
+    fn read(frame: &Chunks, body: WireReader<'_>, version: i16) -> Result<R, ParseError> {
+        let mut bytes = unread_bytes(frame, &body).to_bytes();
         R::decode(&mut bytes, version).map_err(|_| "failed to decode the response")
     }
 }
@@ -198,7 +204,7 @@ impl<R: Decodable> DecodeResponse for R {
 /// A request type that can be encoded.
 pub(crate) trait EncodeRequest {
     /// The API key.
-    const KEY: i16;
+    const API_KEY: i16;
     /// The response type.
     type Response: DecodeResponse;
 
@@ -207,12 +213,12 @@ pub(crate) trait EncodeRequest {
 }
 
 impl<R: KafkaRequest> EncodeRequest for R {
-    const KEY: i16 = R::KEY;
+    const API_KEY: i16 = R::KEY;
     type Response = R::Response;
 
     fn write(&self, version: i16, out: &mut Chunks, mut head: BytesMut) -> io::Result<()> {
-        head.reserve(self.compute_size(version).map_err(encode_error)?);
-        self.encode(&mut head, version).map_err(encode_error)?;
+        head.reserve(self.compute_size(version).map_err(to_encode_error)?);
+        self.encode(&mut head, version).map_err(to_encode_error)?;
         out.push(head.freeze());
         Ok(())
     }
@@ -225,15 +231,15 @@ pub(crate) fn encode_request<A: EncodeRequest>(
     client: &str,
     body: &A,
 ) -> io::Result<Chunks> {
-    let api = api::find(A::KEY).ok_or_else(|| encode_error("unsupported API key"))?;
-    let length = i16::try_from(client.len()).map_err(encode_error)?;
+    let api = api::find_api(A::API_KEY).ok_or_else(|| to_encode_error("unsupported API key"))?;
+    let length = i16::try_from(client.len()).map_err(to_encode_error)?;
     let mut head = BytesMut::with_capacity(64 + client.len());
     head.put_i16(api.key as i16);
     head.put_i16(version);
     head.put_i32(correlation);
     head.put_i16(length);
     head.put_slice(client.as_bytes());
-    if version >= api.request.flexible {
+    if version >= api.request_schema.first_flexible_version {
         head.put_u8(0);
     }
     let mut out = Chunks::new();
@@ -242,7 +248,7 @@ pub(crate) fn encode_request<A: EncodeRequest>(
 }
 
 /// Returns the correlation id of a response frame.
-pub(crate) fn correlation(frame: &Chunks) -> Option<i32> {
+pub(crate) fn response_correlation_id(frame: &Chunks) -> Option<i32> {
     let number = (frame.len() >= 4).then(|| frame.slice(0, 4).to_bytes())?;
     number.first_chunk().copied().map(i32::from_be_bytes)
 }
@@ -253,15 +259,16 @@ pub(crate) fn decode_response<A: EncodeRequest>(
     frame: impl Into<Chunks>,
 ) -> io::Result<A::Response> {
     let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
-    let api: &Api = api::find(A::KEY).ok_or_else(|| invalid("unsupported API key"))?;
+    let api: &KafkaApi = api::find_api(A::API_KEY).ok_or_else(|| invalid("unsupported API key"))?;
     let frame = frame.into();
-    let mut reader = Reader::new(frame.parts());
-    reader.i32().map_err(invalid)?;
+    let mut reader = WireReader::new(frame.parts());
+    reader.read_i32().map_err(invalid)?;
     // An ApiVersions response always uses the non-flexible header.
-    if version >= api.response.flexible && api.key != ApiKey::ApiVersions {
-        reader.header_tags().map_err(invalid)?;
+    if version >= api.response_schema.first_flexible_version && api.key != ApiKey::ApiVersions {
+        reader.skip_header_tags().map_err(invalid)?;
     }
-    if reader::validate(reader.clone(), api.response, version).map_err(invalid)? > 0 {
+    if reader::validate_message(reader.clone(), api.response_schema, version).map_err(invalid)? > 0
+    {
         return Err(invalid("trailing bytes after the response"));
     }
     A::Response::read(&frame, reader, version).map_err(invalid)

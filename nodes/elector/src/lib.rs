@@ -36,11 +36,20 @@ pub mod config;
 pub mod event;
 mod node;
 
-pub use config::{Config, Own};
+pub use config::{Config, ElectorSettings};
 pub use node::run;
 
 /// The bugs that can be injected into this node: those of the Raft driver.
-pub const PLANTS: &[(&str, &str)] = raft_driver::PLANTS;
+pub const INJECTED_BUGS: &[(&str, &str)] = raft_driver::PLANTS;
 
 /// The names of all events that this node emits.
-pub const EVENTS: &[&[&str]] = &[raft_driver::event::RaftEvent::WORDS, event::ElectorEvent::WORDS];
+pub const EVENT_NAMES: &[&[&str]] =
+    &[raft_driver::event::RaftEvent::WORDS, event::ElectorEvent::WORDS];
+
+// Released names.
+#[doc(hidden)]
+pub use self::EVENT_NAMES as EVENTS;
+#[doc(hidden)]
+pub use self::ElectorSettings as Own;
+#[doc(hidden)]
+pub use self::INJECTED_BUGS as PLANTS;

@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::event::ElectorEvent;
 
 /// The only Raft group.
-const GROUP: u32 = 1;
+const RAFT_GROUP_ID: u32 = 1;
 
 /// Runs a node until it is stopped or its disk fails. Called at each boot.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
@@ -23,10 +23,12 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         host.stopping().await;
         return Ok(());
     };
-    if raft_driver::prior::write(&host, &config.raft, &members, GROUP, entries).await? {
+    if raft_driver::prior::write_prior_log(&host, &config.raft, &members, RAFT_GROUP_ID, entries)
+        .await?
+    {
         host.emit(ElectorEvent::LogGiven { entries });
     }
     let machine = |_| -> Box<dyn StateMachine> { Box::new(Stateless) };
-    let raft = raft_driver::start(&host, &config.raft, &members, &[GROUP], machine).await?;
+    let raft = raft_driver::start(&host, &config.raft, &members, &[RAFT_GROUP_ID], machine).await?;
     raft.ended().await
 }

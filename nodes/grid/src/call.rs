@@ -11,27 +11,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Host, Mono, Mutex, Plant};
+use host::{Host, InjectedBug, Mono, Mutex};
 use raft_driver::{ProposeError, Raft};
 
 use crate::Config;
 use crate::event::GridEvent;
-use crate::link::Links;
+use crate::link::ConnectionPool;
 use crate::timeout::AdaptiveTimeout;
 use crate::wire::{Reply, Request};
 
 /// A command with its body and the body's checksum.
 #[derive(Clone)]
 pub(crate) struct Proposal {
-    pub(crate) context: Bytes,
+    pub(crate) command: Bytes,
     pub(crate) body: Bytes,
-    pub(crate) crc: u32,
+    pub(crate) body_crc: u32,
 }
 
 impl Proposal {
     /// Creates a proposal with an empty body.
-    pub(crate) fn without_body(context: Bytes) -> Proposal {
-        Proposal { context, body: Bytes::new(), crc: 0 }
+    pub(crate) fn without_body(command: Bytes) -> Proposal {
+        Proposal { command, body: Bytes::new(), body_crc: 0 }
     }
 }
 
@@ -50,13 +50,13 @@ enum AttemptError {
 pub(crate) struct RetryTimedOut;
 
 #[derive(Debug)]
-struct State {
+struct GroupClientState {
     timeout: AdaptiveTimeout,
     /// The peer for the next attempt.
-    peer: u64,
-    unresponsive: BTreeSet<u64>,
-    warned: bool,
-    peer_choices: u64,
+    next_peer: u64,
+    unresponsive_peers: BTreeSet<u64>,
+    warned_unavailable: bool,
+    failover_count: u64,
 }
 
 /// A client for one Raft group.
@@ -65,10 +65,10 @@ pub(crate) struct GroupClient {
     me: u64,
     group: u32,
     /// This node's replica, if it has one.
-    raft: Option<Raft>,
-    replicas: Vec<u64>,
-    links: Arc<Links>,
-    state: Mutex<State>,
+    local_raft: Option<Raft>,
+    replica_ids: Vec<u64>,
+    connection_pool: Arc<ConnectionPool>,
+    state: Mutex<GroupClientState>,
     /// The time limit for all attempts together.
     retry_timeout: Duration,
     retry_delay: Duration,
@@ -76,29 +76,35 @@ pub(crate) struct GroupClient {
 
 impl GroupClient {
     pub(crate) fn new(
-        (host, me, links): (&Host, u64, &Arc<Links>),
+        (host, me, links): (&Host, u64, &Arc<ConnectionPool>),
         config: &Config,
         group: u32,
-        replicas: Vec<u64>,
-        raft: Option<Raft>,
+        replica_ids: Vec<u64>,
+        local_raft: Option<Raft>,
     ) -> GroupClient {
         let retry_timeout = config.retry_timeout;
         let delay = config.retry_delay;
         let timeout = AdaptiveTimeout::new(config.response_timeout, retry_timeout, host.now());
-        let peer = if replicas.contains(&me) { me } else { replicas[0] };
-        let unresponsive = BTreeSet::new();
-        let warned = false;
-        let peer_choices = 0;
-        let state = Mutex::new(State { timeout, peer, unresponsive, warned, peer_choices });
+        let next_peer = if replica_ids.contains(&me) { me } else { replica_ids[0] };
+        let unresponsive_peers = BTreeSet::new();
+        let warned_unavailable = false;
+        let failover_count = 0;
+        let state = Mutex::new(GroupClientState {
+            timeout,
+            next_peer,
+            unresponsive_peers,
+            warned_unavailable,
+            failover_count,
+        });
         let host = host.clone();
-        let links = links.clone();
+        let connection_pool = links.clone();
         GroupClient {
             host,
             me,
             group,
-            raft,
-            replicas,
-            links,
+            local_raft,
+            replica_ids,
+            connection_pool,
             state,
             retry_timeout,
             retry_delay: delay,
@@ -106,12 +112,12 @@ impl GroupClient {
     }
 
     /// The ids of the group's members.
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = u64> + '_ {
-        self.replicas.iter().copied()
+    pub(crate) fn replica_ids(&self) -> impl Iterator<Item = u64> + '_ {
+        self.replica_ids.iter().copied()
     }
 
     /// Submits a command to the group and returns the state machine's response.
-    pub(crate) async fn call(&self, proposal: &Proposal) -> Result<Bytes, RetryTimedOut> {
+    pub(crate) async fn submit(&self, proposal: &Proposal) -> Result<Bytes, RetryTimedOut> {
         let clock = self.host.clock();
         let deadline = clock.now() + self.retry_timeout;
         loop {
@@ -121,30 +127,32 @@ impl GroupClient {
             }
             let (peer, wait) = {
                 let mut state = self.state.lock();
-                (state.peer, state.timeout.next_timeout(began).min(deadline.since(began)))
+                (state.next_peer, state.timeout.next_timeout(began).min(deadline.since(began)))
             };
-            let outcome = clock.within(wait, self.attempt(peer, proposal)).await;
+            let outcome = clock.timeout(wait, self.try_peer(peer, proposal)).await;
             match outcome.unwrap_or(Err(AttemptError::NoResponse)) {
                 Ok(response) => {
                     let mut state = self.state.lock();
                     state.timeout.record_latency(clock.now().since(began));
-                    state.unresponsive.clear();
+                    state.unresponsive_peers.clear();
                     return Ok(response);
                 }
                 Err(AttemptError::NotLeader(leader)) if leader != 0 && leader != peer => {
-                    self.state.lock().peer = leader;
+                    self.state.lock().next_peer = leader;
                 }
-                Err(AttemptError::NotLeader(_) | AttemptError::Retry) => self.pause(deadline).await,
+                Err(AttemptError::NotLeader(_) | AttemptError::Retry) => {
+                    self.sleep_before_retry(deadline).await
+                }
                 Err(AttemptError::NoResponse) => {
                     if self.fail_over(peer) {
-                        self.pause(deadline).await;
+                        self.sleep_before_retry(deadline).await;
                     }
                 }
             }
         }
     }
 
-    async fn pause(&self, deadline: Mono) {
+    async fn sleep_before_retry(&self, deadline: Mono) {
         let clock = self.host.clock();
         clock.sleep(self.retry_delay.min(deadline.since(clock.now()))).await;
     }
@@ -154,39 +162,43 @@ impl GroupClient {
     fn fail_over(&self, peer: u64) -> bool {
         let mut state = self.state.lock();
         state.timeout.back_off();
-        state.unresponsive.insert(peer);
-        let left: Vec<u64> =
-            self.replicas.iter().copied().filter(|id| !state.unresponsive.contains(id)).collect();
+        state.unresponsive_peers.insert(peer);
+        let left: Vec<u64> = self
+            .replica_ids
+            .iter()
+            .copied()
+            .filter(|id| !state.unresponsive_peers.contains(id))
+            .collect();
         if left.is_empty() {
-            state.unresponsive.clear();
-            let repeat_warning = self.host.planted(Plant("unavailable_said_again"));
-            if !std::mem::replace(&mut state.warned, true) || repeat_warning {
+            state.unresponsive_peers.clear();
+            let repeat_warning = self.host.is_bug_enabled(InjectedBug("unavailable_said_again"));
+            if !std::mem::replace(&mut state.warned_unavailable, true) || repeat_warning {
                 self.host.emit(GridEvent::PeersUnavailable { group: self.group });
             }
             return true;
         }
-        state.warned = false;
-        state.peer_choices += 1;
-        let key = u64::from(self.group) << 32 | state.peer_choices;
-        state.peer = left[self.host.rng("peer", key).below(left.len() as u64) as usize];
+        state.warned_unavailable = false;
+        state.failover_count += 1;
+        let key = u64::from(self.group) << 32 | state.failover_count;
+        state.next_peer = left[self.host.rng("peer", key).below(left.len() as u64) as usize];
         false
     }
 
-    async fn attempt(&self, peer: u64, proposal: &Proposal) -> Result<Bytes, AttemptError> {
-        let Proposal { context, body, crc } = proposal;
-        match &self.raft {
+    async fn try_peer(&self, peer: u64, proposal: &Proposal) -> Result<Bytes, AttemptError> {
+        let Proposal { command, body, body_crc } = proposal;
+        match &self.local_raft {
             Some(raft) if peer == self.me => {
-                match propose(raft, self.group, context, body.clone(), *crc).await {
+                match propose_locally(raft, self.group, command, body.clone(), *body_crc).await {
                     Ok(response) => Ok(response),
                     Err(ProposeError::NotLeader { leader }) => Err(AttemptError::NotLeader(leader)),
                     Err(ProposeError::Dropped | ProposeError::Stopped) => Err(AttemptError::Retry),
                 }
             }
             _ => {
-                let request = Request::Command { group: self.group, context: context.clone() };
-                match self.links.request(peer, &request, body.clone()).await {
+                let request = Request::Propose { group: self.group, command: command.clone() };
+                match self.connection_pool.request(peer, &request, body.clone()).await {
                     Ok(Reply::Applied(response)) => Ok(response),
-                    Ok(Reply::Leader(leader)) => Err(AttemptError::NotLeader(leader)),
+                    Ok(Reply::NotLeader(leader)) => Err(AttemptError::NotLeader(leader)),
                     Ok(_) => Err(AttemptError::Retry),
                     Err(_) => Err(AttemptError::NoResponse),
                 }
@@ -196,7 +208,7 @@ impl GroupClient {
 }
 
 /// Proposes a command to the local replica and waits for the result.
-pub(crate) async fn propose(
+pub(crate) async fn propose_locally(
     raft: &Raft,
     group: u32,
     context: &[u8],

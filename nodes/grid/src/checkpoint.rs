@@ -18,25 +18,25 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use host::unit::nanos;
-use host::{Class, Host, Mono, Mutex, OpenMode, Work};
-use raft_driver::rope::Numbers;
-use raft_driver::rope::Reader;
+use host::{Host, IoClass, Mono, Mutex, OpenMode, Work};
+use raft_driver::rope::LittleEndianReader;
+use raft_driver::rope::RopeReader;
 use tokio::sync::Notify;
 
-use crate::PAGE;
+use crate::PAGE_BYTES;
 use crate::event::GridEvent;
-use crate::memory::{PageMemory, page_file};
+use crate::memory::{PageMemory, page_file_path};
 
-const CHECKPOINT: Class = Class("checkpoint");
-const COMPACTION: Class = Class("compaction");
+const CHECKPOINT_IO_CLASS: IoClass = IoClass("checkpoint");
+const COMPACTION_IO_CLASS: IoClass = IoClass("compaction");
 /// The file that records the log indices covered by the last checkpoint.
 const MARKER_FILE: &str = "pages/mark";
 const MARKER_TEMP_FILE: &str = "pages/mark.begun";
 /// The number of pages per write.
-const CHUNK: usize = 64;
+const PAGES_PER_WRITE: usize = 64;
 /// The names of the checkpoint writer threads.
-const WRITERS: [&str; 4] = ["checkpoint1", "checkpoint2", "checkpoint3", "checkpoint4"];
-const COMPACTORS: [&str; 4] = ["compact1", "compact2", "compact3", "compact4"];
+const WRITER_THREAD_NAMES: [&str; 4] = ["checkpoint1", "checkpoint2", "checkpoint3", "checkpoint4"];
+const COMPACTOR_THREAD_NAMES: [&str; 4] = ["compact1", "compact2", "compact3", "compact4"];
 /// Compaction continues during a checkpoint if the backlog exceeds this many delta files per
 /// partition.
 const MAX_DELTA_BACKLOG: usize = 3;
@@ -60,7 +60,7 @@ impl AppliedIndices {
     }
 
     /// Reads the indices saved by the last checkpoint before this boot.
-    pub(crate) async fn read(host: &Host) -> io::Result<AppliedIndices> {
+    pub(crate) async fn read_from_marker(host: &Host) -> io::Result<AppliedIndices> {
         let file = match host.disk().open(MARKER_FILE, OpenMode::Existing).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(AppliedIndices::default());
@@ -68,7 +68,7 @@ impl AppliedIndices {
             opened => opened?,
         };
         let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
-        let mut numbers = Numbers(&bytes);
+        let mut numbers = LittleEndianReader(&bytes);
         let mut applied = BTreeMap::new();
         while let (Some(partition), Some(index)) = (numbers.u32(), numbers.u64()) {
             applied.insert(partition, index);
@@ -78,20 +78,20 @@ impl AppliedIndices {
 }
 
 /// A delta file: changed pages not yet merged into their partition's main file.
-struct Delta {
-    file: usize,
+struct DeltaFile {
+    file_index: usize,
     path: String,
-    pages: Vec<u32>,
+    page_numbers: Vec<u32>,
 }
 
 /// The checkpointer and compactor of one node.
 pub(crate) struct Checkpointer {
     memory: Arc<PageMemory>,
-    applied: Arc<AppliedIndices>,
+    applied_indices: Arc<AppliedIndices>,
     interval: Duration,
     /// The directories of the Raft logs to fsync before pages are written.
-    logs: Vec<Host>,
-    deltas: Mutex<VecDeque<Delta>>,
+    log_dirs: Vec<Host>,
+    unmerged_deltas: Mutex<VecDeque<DeltaFile>>,
     deltas_added: Notify,
 }
 
@@ -100,25 +100,32 @@ impl Checkpointer {
         memory: &Arc<PageMemory>,
         applied: &Arc<AppliedIndices>,
         interval: Duration,
-        logs: Vec<Host>,
+        log_dirs: Vec<Host>,
     ) -> Arc<Checkpointer> {
         let memory = memory.clone();
-        let applied = applied.clone();
-        let deltas = Mutex::default();
+        let applied_indices = applied.clone();
+        let unmerged_deltas = Mutex::default();
         let arrived = Notify::new();
-        Arc::new(Checkpointer { memory, applied, interval, logs, deltas, deltas_added: arrived })
+        Arc::new(Checkpointer {
+            memory,
+            applied_indices,
+            interval,
+            log_dirs,
+            unmerged_deltas,
+            deltas_added: arrived,
+        })
     }
 
     /// Runs checkpoints in a loop. Returns only on a disk error.
     pub(crate) async fn run(self: Arc<Self>) -> io::Result<()> {
         self.remove_old_deltas().await?;
-        for name in COMPACTORS {
+        for name in COMPACTOR_THREAD_NAMES {
             let thread = self.memory.host.thread(name);
             let this = self.clone();
-            drop(thread.spawn("grid_compact", async move { this.compact().await }));
+            drop(thread.spawn("grid_compact", async move { this.run_compactor().await }));
         }
         for number in 0.. {
-            let reason = self.wait(number).await;
+            let reason = self.wait_until_due(number).await;
             self.checkpoint(number, reason).await?;
         }
         Ok(())
@@ -135,7 +142,7 @@ impl Checkpointer {
     }
 
     /// Waits until a checkpoint is due and returns the reason.
-    async fn wait(&self, number: u64) -> &'static str {
+    async fn wait_until_due(&self, number: u64) -> &'static str {
         let host = &self.memory.host;
         let fifth = nanos(self.interval) / 5;
         let jitter = host.rng("checkpoint", number).between(0, 2 * fifth);
@@ -165,21 +172,21 @@ impl Checkpointer {
         let since = |mark: Mono| nanos(clock.now().since(mark));
         let (files, applied) = {
             let _closed = memory.block_writers().await;
-            (memory.begin_checkpoint(began), self.applied.0.lock().clone())
+            (memory.begin_checkpoint(began), self.applied_indices.0.lock().clone())
         };
         let pages = files.iter().map(Vec::len).sum::<usize>() as u64;
-        let capacity = memory.capacity.into();
+        let capacity = memory.capacity_pages.into();
         host.emit(GridEvent::CheckpointStarted { pages, memory: capacity, reason });
-        thread.run(Work { kind: "checkpoint_sort", bytes: pages * PAGE }, || ()).await;
+        thread.run(Work { kind: "checkpoint_sort", bytes: pages * PAGE_BYTES }, || ()).await;
         let mark_ns = since(began);
         let marked = clock.now();
-        self.sync_logs().await?;
+        self.fsync_raft_logs().await?;
         let log_ns = since(marked);
         let synced = clock.now();
-        let deltas = self.write(number, files).await?;
+        let deltas = self.write_deltas(number, files).await?;
         let write_ns = since(synced);
         let written = clock.now();
-        self.sync(&deltas).await?;
+        self.fsync_deltas(&deltas).await?;
         let sync_ns = since(written);
         self.write_marker(&applied).await?;
         memory.end_checkpoint(Duration::from_nanos(write_ns), Duration::from_nanos(sync_ns));
@@ -187,19 +194,19 @@ impl Checkpointer {
         let done =
             GridEvent::CheckpointFinished { pages, mark_ns, log_ns, write_ns, sync_ns, total_ns };
         host.emit(done);
-        self.deltas.lock().extend(deltas);
+        self.unmerged_deltas.lock().extend(deltas);
         self.deltas_added.notify_waiters();
         Ok(())
     }
 
     /// Fsyncs the last segment of each Raft log.
-    async fn sync_logs(&self) -> io::Result<()> {
-        for log in &self.logs {
+    async fn fsync_raft_logs(&self) -> io::Result<()> {
+        for log in &self.log_dirs {
             let names = log.disk().list("wal/").await?;
             if let Some(last) =
                 names.iter().rfind(|name| name.ends_with(|c: char| c.is_ascii_digit()))
             {
-                log.disk().open(last, OpenMode::Existing).await?.sync(CHECKPOINT).await?;
+                log.disk().open(last, OpenMode::Existing).await?.sync(CHECKPOINT_IO_CLASS).await?;
             }
         }
         Ok(())
@@ -233,7 +240,7 @@ impl Checkpointer {
                 }
             })
         };
-        let tasks: Vec<_> = WRITERS.iter().map(writer).collect();
+        let tasks: Vec<_> = WRITER_THREAD_NAMES.iter().map(writer).collect();
         for task in tasks {
             task.join().await;
         }
@@ -241,38 +248,42 @@ impl Checkpointer {
         std::mem::replace(&mut *done, Ok(Vec::new()))
     }
 
-    async fn write(&self, number: u64, files: Vec<Vec<u32>>) -> io::Result<Vec<Delta>> {
+    async fn write_deltas(&self, number: u64, files: Vec<Vec<u32>>) -> io::Result<Vec<DeltaFile>> {
         let dirty = files.into_iter().enumerate().filter(|(_, pages)| !pages.is_empty());
         let memory = self.memory.clone();
-        self.run_on_writers(dirty.collect(), move |(file, mut left): (usize, Vec<u32>)| {
+        self.run_on_writers(dirty.collect(), move |(file_index, mut left): (usize, Vec<u32>)| {
             let memory = memory.clone();
             async move {
-                let path = format!("{}.delta{number}", page_file(memory.partitions[file]));
+                let path =
+                    format!("{}.delta{number}", page_file_path(memory.partitions[file_index]));
                 let delta = memory.host.disk().open(&path, OpenMode::Fresh).await?;
-                let mut pages = Vec::with_capacity(left.len());
+                let mut page_numbers = Vec::with_capacity(left.len());
                 while !left.is_empty() {
-                    let chunk = memory.next_pages(file, &mut left, CHUNK);
-                    let contents = memory.contents(file, &chunk);
+                    let chunk = memory.take_pages_to_write(file_index, &mut left, PAGES_PER_WRITE);
+                    let contents = memory.checkpoint_bytes(file_index, &chunk);
                     memory
-                        .retry_while_disk_full(|| delta.append(CHECKPOINT, contents.clone()))
+                        .retry_while_disk_full(|| {
+                            delta.append(CHECKPOINT_IO_CLASS, contents.clone())
+                        })
                         .await?;
-                    memory.record_written(file, &chunk);
-                    pages.extend(chunk);
+                    memory.record_written(file_index, &chunk);
+                    page_numbers.extend(chunk);
                 }
-                Ok(Delta { file, path, pages })
+                Ok(DeltaFile { file_index, path, page_numbers })
             }
         })
         .await
     }
 
-    async fn sync(&self, deltas: &[Delta]) -> io::Result<()> {
-        let files = deltas.iter().map(|delta| (delta.path.clone(), delta.pages.len())).collect();
+    async fn fsync_deltas(&self, deltas: &[DeltaFile]) -> io::Result<()> {
+        let files =
+            deltas.iter().map(|delta| (delta.path.clone(), delta.page_numbers.len())).collect();
         let memory = self.memory.clone();
         let synced = self.run_on_writers(files, move |(path, pages): (String, usize)| {
             let memory = memory.clone();
             async move {
                 let delta = memory.host.disk().open(&path, OpenMode::Existing).await?;
-                delta.sync(CHECKPOINT).await?;
+                delta.sync(CHECKPOINT_IO_CLASS).await?;
                 memory.record_synced(pages);
                 Ok(())
             }
@@ -290,23 +301,26 @@ impl Checkpointer {
         let disk = self.memory.host.disk();
         let bytes = bytes.freeze();
         let file = disk.open(MARKER_TEMP_FILE, OpenMode::Fresh).await?;
-        self.memory.retry_while_disk_full(|| file.append(CHECKPOINT, bytes.clone().into())).await?;
-        file.sync(CHECKPOINT).await?;
+        self.memory
+            .retry_while_disk_full(|| file.append(CHECKPOINT_IO_CLASS, bytes.clone().into()))
+            .await?;
+        file.sync(CHECKPOINT_IO_CLASS).await?;
         disk.rename(MARKER_TEMP_FILE, MARKER_FILE).await?;
         disk.sync_dir().await
     }
 
     /// Merges delta files into the main files for as long as the node runs.
-    async fn compact(&self) {
+    async fn run_compactor(&self) {
         let clock = self.memory.host.clock();
         loop {
             let arrived = self.deltas_added.notified();
-            let lags = self.deltas.lock().len() > MAX_DELTA_BACKLOG * self.memory.partitions.len();
+            let lags = self.unmerged_deltas.lock().len()
+                > MAX_DELTA_BACKLOG * self.memory.partitions.len();
             if self.memory.is_checkpointing() && !lags {
                 clock.sleep(COMPACTOR_POLL_INTERVAL).await;
                 continue;
             }
-            let next = self.deltas.lock().pop_front();
+            let next = self.unmerged_deltas.lock().pop_front();
             match next {
                 // A disk error is ignored here. It stops the node at the next checkpoint.
                 Some(delta) => drop(self.merge_delta(&delta).await),
@@ -315,29 +329,31 @@ impl Checkpointer {
         }
     }
 
-    async fn merge_delta(&self, delta: &Delta) -> io::Result<()> {
+    async fn merge_delta(&self, delta: &DeltaFile) -> io::Result<()> {
         let disk = self.memory.host.disk();
-        let main = self.memory.file(delta.file);
+        let main = self.memory.file(delta.file_index);
         let from = disk.open(&delta.path, OpenMode::Existing).await?;
-        for (at, chunk) in delta.pages.chunks(CHUNK).enumerate() {
-            let bytes = chunk.len() as u64 * PAGE;
-            let contents = from.read_at((at * CHUNK) as u64 * PAGE, bytes).await?;
-            self.memory.verify(delta.file, &contents);
+        for (at, chunk) in delta.page_numbers.chunks(PAGES_PER_WRITE).enumerate() {
+            let bytes = chunk.len() as u64 * PAGE_BYTES;
+            let contents = from.read_at((at * PAGES_PER_WRITE) as u64 * PAGE_BYTES, bytes).await?;
+            self.memory.verify_checksums(delta.file_index, &contents);
             let runs = || {
-                let mut contents = Reader::new(&contents);
+                let mut contents = RopeReader::new(&contents);
                 let run = |run: &[u32]| {
                     let pages = contents
-                        .rope(run.len() as u64 * PAGE)
+                        .take_rope(run.len() as u64 * PAGE_BYTES)
                         .expect("the delta file contains all its pages");
-                    (u64::from(run[0]) * PAGE, pages)
+                    (u64::from(run[0]) * PAGE_BYTES, pages)
                 };
                 chunk.chunk_by(|a, b| a + 1 == *b).map(run).collect()
             };
-            self.memory.retry_while_disk_full(|| main.write_at(COMPACTION, runs())).await?;
+            self.memory
+                .retry_while_disk_full(|| main.write_at(COMPACTION_IO_CLASS, runs()))
+                .await?;
         }
-        main.sync(COMPACTION).await?;
+        main.sync(COMPACTION_IO_CLASS).await?;
         disk.remove(&delta.path).await?;
-        self.memory.host.emit(GridEvent::Compacted { pages: delta.pages.len() as u64 });
+        self.memory.host.emit(GridEvent::Compacted { pages: delta.page_numbers.len() as u64 });
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Host, Members, Mutex, Thread};
 
-use crate::link::Links;
+use crate::link::ConnectionPool;
 use crate::rows::Rows;
 use crate::wire::{Reply, Request};
 
@@ -24,9 +24,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub struct Client {
     host: Host,
-    links: Arc<Links>,
+    connection_pool: Arc<ConnectionPool>,
     /// The nodes that the client may contact.
-    nodes: Vec<u64>,
+    node_ids: Vec<u64>,
     primaries: Arc<Mutex<Vec<u64>>>,
     options: ClientOptions,
 }
@@ -55,23 +55,24 @@ impl Client {
     /// Creates a client that reads responses on `thread`.
     pub fn new(host: &Host, thread: &Thread, members: &Members, options: ClientOptions) -> Client {
         let count = if options.all { members.all.len() } else { 1 };
-        let nodes = members.all.iter().take(count).map(|m| m.id).collect();
-        let links = Links::new(host, thread, members);
-        Client { host: host.clone(), links, nodes, primaries: Arc::default(), options }
+        let node_ids = members.all.iter().take(count).map(|m| m.id).collect();
+        let connection_pool = ConnectionPool::new(host, thread, members);
+        Client { host: host.clone(), connection_pool, node_ids, primaries: Arc::default(), options }
     }
 
     /// Returns the node to send a request for `partition` to.
-    fn node(&self, partition: u32, attempt: u32) -> u64 {
+    fn pick_node(&self, partition: u32, attempt: u32) -> u64 {
         let primaries = self.primaries.lock();
-        let primary = primaries.get(partition as usize).copied().filter(|n| self.nodes.contains(n));
-        primary.unwrap_or(self.nodes[(partition + attempt) as usize % self.nodes.len()])
+        let primary =
+            primaries.get(partition as usize).copied().filter(|n| self.node_ids.contains(n));
+        primary.unwrap_or(self.node_ids[(partition + attempt) as usize % self.node_ids.len()])
     }
 
     /// Refreshes the cached list of primaries. Returns whether every partition has one.
     pub async fn refresh_primaries(&self) -> bool {
-        for node in &self.nodes {
+        for node in &self.node_ids {
             if let Ok(Reply::Primaries(all)) =
-                self.links.request(*node, &Request::Primaries, Bytes::new()).await
+                self.connection_pool.request(*node, &Request::GetPrimaries, Bytes::new()).await
             {
                 let complete = !all.is_empty() && !all.contains(&0);
                 *self.primaries.lock() = all;
@@ -88,11 +89,17 @@ impl Client {
     }
 
     /// Waits until every partition has a primary, then returns the number of partitions.
-    pub async fn ready(&self) -> u32 {
+    pub async fn wait_for_primaries(&self) -> u32 {
         while !self.refresh_primaries().await {
             self.host.clock().sleep(RETRY_DELAY).await;
         }
         self.primaries.lock().len() as u32
+    }
+
+    /// The released name of [`Self::wait_for_primaries`].
+    #[doc(hidden)]
+    pub async fn ready(&self) -> u32 {
+        self.wait_for_primaries().await
     }
 
     async fn send_with_retries(
@@ -103,9 +110,9 @@ impl Client {
     ) -> (Reply, u32) {
         let mut attempts = 0;
         loop {
-            let node = self.node(partition, attempts);
+            let node = self.pick_node(partition, attempts);
             attempts += 1;
-            let reply = self.links.request(node, request, body.clone()).await;
+            let reply = self.connection_pool.request(node, request, body.clone()).await;
             let reply = reply.unwrap_or(Reply::Refused(Refusal::Unknown));
             let retryable = match &reply {
                 Reply::Refused(Refusal::Unknown) => true,
@@ -120,7 +127,7 @@ impl Client {
         }
     }
 
-    fn outcome((reply, attempts): (Reply, u32)) -> Outcome {
+    fn reply_to_outcome((reply, attempts): (Reply, u32)) -> Outcome {
         let done = match reply {
             Reply::Done => Ok(()),
             Reply::Refused(why) => Err(why),
@@ -131,15 +138,22 @@ impl Client {
 
     /// Adds rows to a partition. `body` holds their contents, or placeholder zeroes.
     pub async fn upsert(&self, partition: u32, rows: &Rows, body: Bytes) -> Outcome {
-        let request = Request::Upsert { partition, token: 0, rows: rows.clone() };
-        Client::outcome(self.send_with_retries(partition, &request, body).await)
+        let request = Request::Upsert { partition, lease_token: 0, rows: rows.clone() };
+        Client::reply_to_outcome(self.send_with_retries(partition, &request, body).await)
     }
 
     /// Builds a partition's secondary index.
-    pub async fn index(&self, partition: u32) -> Outcome {
-        Client::outcome(
-            self.send_with_retries(partition, &Request::Index { partition }, Bytes::new()).await,
+    pub async fn build_index(&self, partition: u32) -> Outcome {
+        Client::reply_to_outcome(
+            self.send_with_retries(partition, &Request::BuildIndex { partition }, Bytes::new())
+                .await,
         )
+    }
+
+    /// The released name of [`Self::build_index`].
+    #[doc(hidden)]
+    pub async fn index(&self, partition: u32) -> Outcome {
+        self.build_index(partition).await
     }
 
     /// Returns all rows of a partition, or `None` if the scan failed.

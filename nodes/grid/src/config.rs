@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use host::unit::{Ratio, Size, Span};
+use host::unit::{DurationRange, Ratio, Size};
 
 host::settings! {
     /// Which thread writes the metastorage's log.
-    pub enum Stripe { Shared = "shared", Own = "own" }
+    pub enum MetaLogThread { Shared = "shared", Own = "own" }
 
     /// Which device holds the metastorage's log.
-    pub enum Device { Same = "same", Own = "own" }
+    pub enum MetaLogDevice { Same = "same", Own = "own" }
 
     /// How writers are throttled during a checkpoint.
     pub enum Throttling { Speed = "speed", Ratio = "ratio", Off = "off" }
@@ -26,7 +26,7 @@ host::settings! {
         replicas: u64 = "1", "1..63";
         /// How long a follower waits without contact from a leader before it starts an election.
         /// Sampled again each time.
-        election_timeout: Span = "1200ms..2200ms", "20ms..2h";
+        election_timeout: DurationRange = "1200ms..2200ms", "20ms..2h";
         /// The interval between a leader's heartbeats.
         heartbeat: Duration = "120ms", "10ms..1h";
         /// How long a leader waits for a follower's response before it resends entries.
@@ -43,9 +43,9 @@ host::settings! {
         lease_check: Duration = "500ms", "10ms..1min";
         /// Whether the metastorage (the Raft group that stores the leases) writes its log on a
         /// thread shared with partitions or on its own thread.
-        system_stripe: Stripe = "shared";
+        system_stripe: MetaLogThread = "shared";
         /// Whether the metastorage's log shares a device with all other data or has its own device.
-        system_device: Device = "same";
+        system_device: MetaLogDevice = "same";
         /// Whether metastorage writes that arrive while its disk is busy share one fsync, instead
         /// of one fsync each.
         system_group_commit: bool = "on";
@@ -88,7 +88,7 @@ impl Config {
     }
 
     /// Checks that there are enough hosts for `replicas`.
-    pub fn fits(&self, hosts: u64) -> Result<(), String> {
+    pub fn validate_host_count(&self, hosts: u64) -> Result<(), String> {
         match self.replicas <= hosts {
             true => Ok(()),
             false => Err(format!(
@@ -97,7 +97,19 @@ impl Config {
             )),
         }
     }
+
+    /// The released name of [`Self::validate_host_count`].
+    #[doc(hidden)]
+    pub fn fits(&self, hosts: u64) -> Result<(), String> {
+        self.validate_host_count(hosts)
+    }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::MetaLogDevice as Device;
+#[doc(hidden)]
+pub use self::MetaLogThread as Stripe;
 
 #[cfg(test)]
 mod tests {
@@ -115,6 +127,11 @@ mod tests {
         assert!(with("heartbeat", "2s").validate().unwrap_err().contains("heartbeat"));
         assert!(with("retry_timeout", "1s").validate().unwrap_err().contains("retry_timeout"));
         assert!(with("lease_interval", "800ms").validate().unwrap_err().contains("lease_check"));
-        assert!(with("replicas", "6").fits(5).unwrap_err().contains("exceeds the number of hosts"));
+        assert!(
+            with("replicas", "6")
+                .validate_host_count(5)
+                .unwrap_err()
+                .contains("exceeds the number of hosts")
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Events that a grid node emits in addition to the Raft events. Some correspond to log lines of
-//! the system in the `datastreamer` report, which counts lines by logger. [`logged`] returns their
+//! the system in the `datastreamer` report, which counts lines by logger. [`logger_and_severity`] returns their
 //! logger and severity. Startup warnings are harmless in that system and have separate events.
-//! Entries that a follower receives twice are a Raft event (`append_repeated`), which [`logged`]
+//! Entries that a follower receives twice are a Raft event (`append_repeated`), which [`logger_and_severity`]
 //! also maps to a logger.
 
 use std::any::Any;
@@ -21,8 +21,8 @@ pub enum Severity {
 /// The default lease check interval. A lease update that takes longer is shown in the timeline.
 const DEFAULT_LEASE_CHECK_NS: u64 = 500_000_000;
 
-fn ms(ns: u64) -> String {
-    format!("{} ms", host::unit::millis(ns))
+fn format_ms(ns: u64) -> String {
+    format!("{} ms", host::unit::show_millis(ns))
 }
 
 host::events! {
@@ -60,7 +60,7 @@ host::events! {
             /// The total duration of the checkpoint.
             total_ns: u64,
         } => Story, "checkpoint of {pages} pages took {}: write {}, fsync {}",
-            ms(*total_ns), ms(*write_ns), ms(*sync_ns);
+            format_ms(*total_ns), format_ms(*write_ns), format_ms(*sync_ns);
         /// A checkpoint's delta file was merged into the partition's main file.
         Compacted = "compacted" {
             /// The number of pages merged.
@@ -93,7 +93,7 @@ host::events! {
             // A slow update explains why the following ones are rejected.
             Some(known) if *known > DEFAULT_LEASE_CHECK_NS => Story, _ => Fine,
         }, "lease update {} after {}",
-            if known_ns.is_some() { "succeeded" } else { "failed" }, ms(*took_ns);
+            if known_ns.is_some() { "succeeded" } else { "failed" }, format_ms(*took_ns);
         /// A lease update was rejected because it was based on outdated leases.
         LeaseOutdated = "lease_outdated" => Story, "LeaseUpdater: Lease update invocation failed because \
             of outdated lease data on this node";
@@ -104,7 +104,7 @@ host::events! {
             /// How long a lease lasts.
             interval_ns: u64,
         } => Story, "LeaseUpdater: Lease update invocation took longer than lease interval \
-            [duration={}, leaseInterval={}]", ms(*took_ns), ms(*interval_ns);
+            [duration={}, leaseInterval={}]", format_ms(*took_ns), format_ms(*interval_ns);
         /// A lease update timed out, so its outcome is unknown.
         LeaseFailed = "lease_failed" => Story, "LeaseUpdater: Lease update invocation failed";
         /// A lease expired and a new one is offered.
@@ -163,7 +163,7 @@ host::events! {
     }
     impl {
         fn warns(&self) -> bool {
-            self.logged().is_some_and(|(_, severity)| severity == Severity::Warn)
+            self.logger_and_severity().is_some_and(|(_, severity)| severity == Severity::Warn)
         }
     }
 }
@@ -172,16 +172,16 @@ use GridEvent as G;
 
 /// Returns the logger and severity that the system in the `datastreamer` report uses for `event`,
 /// or `None` if it does not log it.
-pub fn logged(event: &dyn Event) -> Option<(&'static str, Severity)> {
+pub fn logger_and_severity(event: &dyn Event) -> Option<(&'static str, Severity)> {
     let event: &dyn Any = event;
     if let Some(RaftEvent::AppendRepeated { .. }) = event.downcast_ref() {
         return Some(("LogManagerImpl", Severity::Warn));
     }
-    event.downcast_ref::<GridEvent>().and_then(GridEvent::logged)
+    event.downcast_ref::<GridEvent>().and_then(GridEvent::logger_and_severity)
 }
 
 impl GridEvent {
-    fn logged(&self) -> Option<(&'static str, Severity)> {
+    fn logger_and_severity(&self) -> Option<(&'static str, Severity)> {
         Some(match self {
             G::SeedFiltered => ("MembershipProtocol", Severity::Warn),
             G::GroupNoted => ("NodeImpl", Severity::Warn),
@@ -199,3 +199,7 @@ impl GridEvent {
         })
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::logger_and_severity as logged;

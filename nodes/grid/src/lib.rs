@@ -61,10 +61,10 @@ mod wire;
 
 pub use config::Config;
 pub use node::run;
-pub use placement::META;
+pub use placement::META_GROUP_ID;
 
 /// Injectable bugs that the checks must catch. Raft bugs are tested with other nodes.
-pub const PLANTS: &[(&str, &str)] = &[
+pub const INJECTED_BUGS: &[(&str, &str)] = &[
     ("batch_lost_at_checkpoint", "a batch applied during a checkpoint is dropped"),
     ("entries_made_again", "resent rows are inserted into the indices twice"),
     ("dirty_limit_passed", "writers block when 97% of the pages are dirty instead of 90%"),
@@ -82,7 +82,16 @@ pub const PLANTS: &[(&str, &str)] = &[
 ];
 
 /// The names of all events that a grid node emits.
-pub const EVENTS: &[&[&str]] = &[raft_driver::event::RaftEvent::WORDS, event::GridEvent::WORDS];
+pub const EVENT_NAMES: &[&[&str]] =
+    &[raft_driver::event::RaftEvent::WORDS, event::GridEvent::WORDS];
 
 /// The page size in bytes.
-const PAGE: u64 = 16 * 1024;
+const PAGE_BYTES: u64 = 16 * 1024;
+
+// Released names.
+#[doc(hidden)]
+pub use self::EVENT_NAMES as EVENTS;
+#[doc(hidden)]
+pub use self::INJECTED_BUGS as PLANTS;
+#[doc(hidden)]
+pub use self::META_GROUP_ID as META;

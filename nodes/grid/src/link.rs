@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Addr, CancelOnDrop, Class, Host, Members, Mutex, Receiver, Sender, Style, Thread};
+use host::{
+    Addr, CancelOnDrop, DeliveryMode, Host, IoClass, Members, Mutex, Receiver, Sender, Thread,
+};
 use tokio::sync::oneshot;
 
 use crate::wire::{Reply, Request};
@@ -23,61 +25,63 @@ const UNACKED_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Default)]
 struct PendingRequests {
     last_id: u64,
-    calls: BTreeMap<u64, oneshot::Sender<Reply>>,
-    closed: bool,
+    reply_senders: BTreeMap<u64, oneshot::Sender<Reply>>,
+    is_closed: bool,
 }
 
 /// A connection.
-struct Link {
-    _reader: CancelOnDrop,
+struct NodeConnection {
+    _reader_task: CancelOnDrop,
     sender: Mutex<Sender>,
-    waiting: Arc<Mutex<PendingRequests>>,
+    pending: Arc<Mutex<PendingRequests>>,
 }
 
-async fn read(mut receiver: Receiver, waiting: Arc<Mutex<PendingRequests>>) {
+async fn receive_replies(mut receiver: Receiver, waiting: Arc<Mutex<PendingRequests>>) {
     while let Ok(Some(frame)) = receiver.recv().await {
         let Some((id, reply)) = Reply::decode(&frame) else { break };
-        if let Some(call) = waiting.lock().calls.remove(&id) {
+        if let Some(call) = waiting.lock().reply_senders.remove(&id) {
             let _ = call.send(reply);
         }
     }
     let mut waiting = waiting.lock();
-    waiting.closed = true;
-    waiting.calls.clear();
+    waiting.is_closed = true;
+    waiting.reply_senders.clear();
 }
 
 /// Connections to all nodes.
-pub(crate) struct Links {
+pub(crate) struct ConnectionPool {
     host: Host,
-    thread: Thread,
+    reader_thread: Thread,
     addresses: BTreeMap<u64, Addr>,
-    open: Mutex<BTreeMap<u64, Arc<Link>>>,
+    connections: Mutex<BTreeMap<u64, Arc<NodeConnection>>>,
 }
 
-impl Links {
+impl ConnectionPool {
     /// Creates an empty connection pool that reads responses on `thread`.
-    pub(crate) fn new(host: &Host, thread: &Thread, members: &Members) -> Arc<Links> {
+    pub(crate) fn new(host: &Host, thread: &Thread, members: &Members) -> Arc<ConnectionPool> {
         let addresses = members.all.iter().map(|m| (m.id, m.client_addr.clone())).collect();
         let host = host.clone();
         let thread = thread.clone();
-        let open = Mutex::default();
-        Arc::new(Links { host, thread, addresses, open })
+        let connections = Mutex::default();
+        Arc::new(ConnectionPool { host, reader_thread: thread, addresses, connections })
     }
 
-    async fn link(&self, node: u64) -> io::Result<Arc<Link>> {
-        let cached = self.open.lock().get(&node).cloned();
-        if let Some(link) = cached.filter(|link| !link.waiting.lock().closed) {
+    async fn get_or_connect(&self, node: u64) -> io::Result<Arc<NodeConnection>> {
+        let cached = self.connections.lock().get(&node).cloned();
+        if let Some(link) = cached.filter(|link| !link.pending.lock().is_closed) {
             return Ok(link);
         }
         let addr = self.addresses.get(&node).ok_or(io::ErrorKind::NotFound)?;
         let (sender, receiver) =
-            self.host.net().dial(addr, CONNECT_TIMEOUT, Style::Stream).await?.split();
+            self.host.net().dial(addr, CONNECT_TIMEOUT, DeliveryMode::Stream).await?.split();
         sender.give_up_after(UNACKED_TIMEOUT);
-        let waiting = Arc::new(Mutex::new(PendingRequests::default()));
-        let reader =
-            CancelOnDrop(vec![self.thread.spawn("grid_link", read(receiver, waiting.clone()))]);
-        let link = Arc::new(Link { _reader: reader, sender: Mutex::new(sender), waiting });
-        self.open.lock().insert(node, link.clone());
+        let pending = Arc::new(Mutex::new(PendingRequests::default()));
+        let reader = CancelOnDrop(vec![
+            self.reader_thread.spawn("grid_link", receive_replies(receiver, pending.clone())),
+        ]);
+        let link =
+            Arc::new(NodeConnection { _reader_task: reader, sender: Mutex::new(sender), pending });
+        self.connections.lock().insert(node, link.clone());
         Ok(link)
     }
 
@@ -89,24 +93,29 @@ impl Links {
         request: &Request,
         body: Bytes,
     ) -> io::Result<Reply> {
-        let exchange = self.exchange(node, request, body);
-        let response = self.host.clock().within(REQUEST_TIMEOUT, exchange).await;
+        let exchange = self.request_without_timeout(node, request, body);
+        let response = self.host.clock().timeout(REQUEST_TIMEOUT, exchange).await;
         response.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
     }
 
-    async fn exchange(&self, node: u64, request: &Request, body: Bytes) -> io::Result<Reply> {
-        let link = self.link(node).await?;
+    async fn request_without_timeout(
+        &self,
+        node: u64,
+        request: &Request,
+        body: Bytes,
+    ) -> io::Result<Reply> {
+        let link = self.get_or_connect(node).await?;
         let (response, sent) = {
             let mut sender = link.sender.lock();
-            let mut waiting = link.waiting.lock();
-            if waiting.closed {
+            let mut waiting = link.pending.lock();
+            if waiting.is_closed {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
             let (response_sender, response) = oneshot::channel();
             waiting.last_id += 1;
             let id = waiting.last_id;
-            waiting.calls.insert(id, response_sender);
-            (response, sender.send(Class(request.class()), request.encode(id, body)))
+            waiting.reply_senders.insert(id, response_sender);
+            (response, sender.send(IoClass(request.message_class()), request.encode(id, body)))
         };
         sent.await?;
         response.await.map_err(|_| io::ErrorKind::ConnectionReset.into())

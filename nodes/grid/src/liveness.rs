@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Mono, Mutex, Thread};
 
-use crate::link::Links;
+use crate::link::ConnectionPool;
 use crate::wire::Request;
 
 /// A node is considered dead after this long without a response, or after three ping intervals if
@@ -20,19 +20,19 @@ use crate::wire::Request;
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
-struct State {
+struct PingState {
     /// When this node last sent pings.
     last_ping: Mono,
     pinging_since: Mono,
     last_seen: BTreeMap<u64, Mono>,
     /// The nodes with an outstanding ping.
-    pending: BTreeMap<u64, ()>,
+    awaiting_reply: BTreeMap<u64, ()>,
 }
 
 /// Tracks which other nodes respond to this node's pings.
 pub(crate) struct FailureDetector {
     timeout: Duration,
-    state: Mutex<State>,
+    state: Mutex<PingState>,
 }
 
 impl FailureDetector {
@@ -46,7 +46,7 @@ impl FailureDetector {
         self: &Arc<Self>,
         now: Mono,
         nodes: impl Iterator<Item = u64>,
-        (thread, links): (&Thread, &Arc<Links>),
+        (thread, links): (&Thread, &Arc<ConnectionPool>),
     ) {
         {
             let mut state = self.state.lock();
@@ -56,15 +56,15 @@ impl FailureDetector {
             state.last_ping = now;
         }
         for node in nodes {
-            if self.state.lock().pending.insert(node, ()).is_some() {
+            if self.state.lock().awaiting_reply.insert(node, ()).is_some() {
                 continue;
             }
             let this = self.clone();
             let links = links.clone();
             drop(thread.spawn("grid_alive", async move {
-                let response = links.request(node, &Request::Primaries, Bytes::new()).await;
+                let response = links.request(node, &Request::GetPrimaries, Bytes::new()).await;
                 let mut state = this.state.lock();
-                state.pending.remove(&node);
+                state.awaiting_reply.remove(&node);
                 if response.is_ok() {
                     let last_ping = state.last_ping;
                     state.last_seen.insert(node, last_ping);

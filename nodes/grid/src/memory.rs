@@ -10,54 +10,56 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::{
-    Chunks, Class, File, Host, Mono, Mutex, OpenMode, Plant, Reservation, Thread, Work, is_full,
+    Chunks, File, Host, InjectedBug, IoClass, Mono, Mutex, OpenMode, Reservation, Thread, Work,
+    is_disk_full,
 };
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 
 use crate::Config;
-use crate::PAGE;
+use crate::PAGE_BYTES;
 use crate::event::GridEvent;
 use crate::page_contents::PageContents;
-use crate::placement::STRIPES;
-use crate::region::{PageEffects, Region};
-use crate::store::{ApplyMode, Pages};
+use crate::placement::STRIPE_COUNT;
+use crate::region::{PageCache, PageEffects};
+use crate::store::{ApplyMode, PageAccessor};
 use crate::throttle::{
-    HARD_LIMIT, MemoryUsage, Progress, SOFT_LIMIT, Throttle, is_buffer_nearly_full,
+    CheckpointProgress, DIRTY_HARD_LIMIT_PERMILLE, DIRTY_SOFT_LIMIT_PERMILLE, MemoryUsage,
+    WriteThrottle, is_buffer_nearly_full,
 };
 
 /// The maximum number of pages that one row dirties: the table's last page, plus a leaf and its new
 /// sibling in each of three trees.
-const ROW_PAGES: u32 = 7;
+const DIRTY_PAGES_PER_ROW_MAX: u32 = 7;
 
 /// The minimum park time. Shorter waits are not worth a syscall.
-const MIN_PARK: Duration = Duration::from_micros(10);
+const MIN_PARK_TIME: Duration = Duration::from_micros(10);
 /// How often the time spent throttled is measured.
 const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const THROTTLE_EVENT_INTERVAL: Duration = Duration::from_secs(10);
 /// `Throttled` is emitted if writers were parked for more than this fraction of the time, in
 /// thousandths.
-const THROTTLE_EVENT_THRESHOLD: u64 = 200;
+const THROTTLE_EVENT_PERMILLE: u64 = 200;
 /// Stands for the remaining steps of work whose CPU time has already been charged.
-const ALREADY_CHARGED: Work = Work { kind: "paid", bytes: 0 };
+const ALREADY_CHARGED_WORK: Work = Work { kind: "paid", bytes: 0 };
 /// The delay between attempts to write to a full disk.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the path of a partition's main page file.
-pub(crate) fn page_file(partition: u32) -> String {
+pub(crate) fn page_file_path(partition: u32) -> String {
     format!("pages/{partition:04}")
 }
 
-struct Inner {
-    region: Region,
-    throttle: Throttle,
-    running: Option<Progress>,
+struct PageMemoryState {
+    cache: PageCache,
+    throttle: WriteThrottle,
+    running_checkpoint: Option<CheckpointProgress>,
     eviction_started: bool,
-    /// The total time that writers were parked since `last_check`.
-    parked: Duration,
-    last_check: Mono,
-    last_event: Option<Mono>,
+    /// The total time that writers were parked since `last_throttle_check`.
+    parked_time: Duration,
+    last_throttle_check: Mono,
+    last_throttle_event: Option<Mono>,
     /// The number of pages that were corrupt when read back.
-    corrupt_pages: u64,
+    corrupt_page_count: u64,
 }
 
 /// The page memory of one node.
@@ -66,11 +68,11 @@ pub(crate) struct PageMemory {
     /// The partitions stored on this node, in the same order as `files`.
     pub(crate) partitions: Vec<u32>,
     files: Vec<File>,
-    pub(crate) capacity: u32,
-    buffer_capacity: u32,
+    pub(crate) capacity_pages: u32,
+    checkpoint_buffer_pages: u32,
     /// The number of dirty pages at which writers block.
-    limit: u32,
-    inner: Mutex<Inner>,
+    dirty_hard_limit: u32,
+    state: Mutex<PageMemoryState>,
     checkpoint_lock: RwLock<()>,
     /// Notified when a checkpoint makes room for more dirty pages.
     space_available: Notify,
@@ -92,34 +94,38 @@ impl PageMemory {
         let mut files = Vec::new();
         for partition in &partitions {
             let mode = OpenMode::CreateIfMissing;
-            files.push(host.disk().open(&page_file(*partition), mode).await?);
+            files.push(host.disk().open(&page_file_path(*partition), mode).await?);
         }
-        let claim = |what, bytes| host.memory().claim(what, bytes);
+        let claim = |what, bytes| host.memory().reserve(what, bytes);
         let claims = [
-            claim("pages", config.pages * PAGE)?,
+            claim("pages", config.pages * PAGE_BYTES)?,
             claim("checkpoint buffer", config.checkpoint_buffer.0)?,
             claim("log buffer", config.log_buffer.0)?,
         ];
-        let capacity = config.pages as u32;
-        let limit = if host.planted(Plant("dirty_limit_passed")) { 970 } else { HARD_LIMIT };
-        let inner = Inner {
-            region: Region::new(capacity, partitions.len()),
-            throttle: Throttle::new(config.throttling),
-            running: None,
+        let capacity_pages = config.pages as u32;
+        let limit = if host.is_bug_enabled(InjectedBug("dirty_limit_passed")) {
+            970
+        } else {
+            DIRTY_HARD_LIMIT_PERMILLE
+        };
+        let inner = PageMemoryState {
+            cache: PageCache::new(capacity_pages, partitions.len()),
+            throttle: WriteThrottle::new(config.throttling),
+            running_checkpoint: None,
             eviction_started: false,
-            parked: Duration::ZERO,
-            last_check: host.now(),
-            last_event: None,
-            corrupt_pages: 0,
+            parked_time: Duration::ZERO,
+            last_throttle_check: host.now(),
+            last_throttle_event: None,
+            corrupt_page_count: 0,
         };
         Ok(Arc::new(PageMemory {
             host: host.clone(),
             partitions,
             files,
-            capacity,
-            buffer_capacity: (config.checkpoint_buffer.0 / PAGE) as u32,
-            limit: (u64::from(capacity) * limit / 1_000) as u32,
-            inner: Mutex::new(inner),
+            capacity_pages,
+            checkpoint_buffer_pages: (config.checkpoint_buffer.0 / PAGE_BYTES) as u32,
+            dirty_hard_limit: (u64::from(capacity_pages) * limit / 1_000) as u32,
+            state: Mutex::new(inner),
             checkpoint_lock: RwLock::new(()),
             space_available: Notify::new(),
             checkpoint_needed: Notify::new(),
@@ -129,46 +135,60 @@ impl PageMemory {
     }
 
     /// The number of dirty pages at which a checkpoint is due.
-    fn soft_limit(&self) -> u32 {
-        (u64::from(self.capacity) * SOFT_LIMIT / 1_000) as u32
+    fn dirty_soft_limit(&self) -> u32 {
+        (u64::from(self.capacity_pages) * DIRTY_SOFT_LIMIT_PERMILLE / 1_000) as u32
     }
 
     /// Runs `job` in replay mode: the file's pages are already on disk, so using them costs
     /// nothing.
-    pub(crate) fn replay(&self, file: usize, job: impl FnOnce(&mut Pages<'_>)) {
-        let region = &mut self.inner.lock().region;
+    pub(crate) fn with_replay_pages(
+        &self,
+        file_index: usize,
+        job: impl FnOnce(&mut PageAccessor<'_>),
+    ) {
+        let cache = &mut self.state.lock().cache;
         let mut effects = PageEffects::default();
-        job(&mut Pages { region, file, mode: ApplyMode::Replay, effects: &mut effects });
+        job(&mut PageAccessor {
+            cache,
+            file_index,
+            mode: ApplyMode::Replay,
+            effects: &mut effects,
+        });
     }
 
     /// Calls `job` for each of `steps` steps, each of which changes the pages of at most one row.
     /// `work` is charged once for all steps. If too many pages are dirty, the remaining steps wait
     /// for the next checkpoint.
-    pub(crate) async fn change(
+    pub(crate) async fn modify_pages(
         &self,
         thread: &Thread,
         mut work: Work,
-        (file, steps): (usize, usize),
-        mut job: impl FnMut(usize, &mut Pages<'_>),
+        (file_index, steps): (usize, usize),
+        mut job: impl FnMut(usize, &mut PageAccessor<'_>),
     ) -> io::Result<()> {
         let mut step = 0;
         while step < steps {
             let guard = self.checkpoint_lock.read().await;
             let room = self.space_available.notified();
-            if self.is_full(&self.inner.lock()) {
+            if self.must_block_writers(&self.state.lock()) {
                 drop(guard);
                 self.checkpoint_needed.notify_one();
                 room.await;
                 continue;
             }
             let effects = thread.run(work, || {
-                let mut inner = self.inner.lock();
+                let mut inner = self.state.lock();
                 let mut effects = PageEffects::default();
-                while step < steps && !self.is_full(&inner) {
-                    let region = &mut inner.region;
+                while step < steps && !self.must_block_writers(&inner) {
+                    let cache = &mut inner.cache;
                     job(
                         step,
-                        &mut Pages { region, file, mode: ApplyMode::New, effects: &mut effects },
+                        &mut PageAccessor {
+                            cache,
+                            file_index,
+                            mode: ApplyMode::New,
+                            effects: &mut effects,
+                        },
                     );
                     step += 1;
                 }
@@ -177,28 +197,28 @@ impl PageMemory {
             let effects = effects.await;
             drop(guard);
             if effects != PageEffects::default() {
-                self.do_io_and_throttle(file, &effects).await?;
+                self.do_io_and_throttle(file_index, &effects).await?;
             }
-            work = ALREADY_CHARGED;
+            work = ALREADY_CHARGED_WORK;
         }
         Ok(())
     }
 
     /// Returns whether one more row could exceed the dirty limit or overflow the checkpoint buffer.
-    fn is_full(&self, inner: &Inner) -> bool {
-        inner.region.dirty() + ROW_PAGES > self.limit
-            || inner.region.buffered() + ROW_PAGES > self.buffer_capacity
+    fn must_block_writers(&self, inner: &PageMemoryState) -> bool {
+        inner.cache.dirty_count() + DIRTY_PAGES_PER_ROW_MAX > self.dirty_hard_limit
+            || inner.cache.copied_count() + DIRTY_PAGES_PER_ROW_MAX > self.checkpoint_buffer_pages
     }
 
     /// Returns the bytes that a checkpoint writes for `pages`.
-    pub(crate) fn contents(&self, file: usize, pages: &[u32]) -> Chunks {
-        self.inner.lock().region.contents(file).checkpoint_bytes(pages)
+    pub(crate) fn checkpoint_bytes(&self, file: usize, pages: &[u32]) -> Chunks {
+        self.state.lock().cache.contents(file).checkpoint_bytes(pages)
     }
 
     /// Verifies the checksums of pages read from disk and counts the failures.
-    pub(crate) fn verify(&self, file: usize, read: &Chunks) {
-        let mut inner = self.inner.lock();
-        inner.corrupt_pages += inner.region.contents(file).count_corrupt(read);
+    pub(crate) fn verify_checksums(&self, file: usize, read: &Chunks) {
+        let mut inner = self.state.lock();
+        inner.corrupt_page_count += inner.cache.contents(file).count_corrupt(read);
     }
 
     /// Returns the mismatches that `job` finds in a file's pages, plus the corrupt pages read from
@@ -208,8 +228,8 @@ impl PageMemory {
         file: usize,
         job: impl FnOnce(&PageContents) -> u64,
     ) -> u64 {
-        let inner = self.inner.lock();
-        job(inner.region.contents(file)) + inner.corrupt_pages
+        let inner = self.state.lock();
+        job(inner.cache.contents(file)) + inner.corrupt_page_count
     }
 
     /// Performs the page reads and eviction writes in `effects`, then parks the writer if it is
@@ -217,62 +237,68 @@ impl PageMemory {
     async fn do_io_and_throttle(&self, file: usize, effects: &PageEffects) -> io::Result<()> {
         // Subscribe first, so that a notification during the I/O is not missed.
         let unthrottled = self.unthrottled.notified();
-        let wait = self.account_for(effects);
+        let wait = self.record_effects(effects);
         for (file, page) in &effects.write_backs {
             let file = *file as usize;
-            let at = u64::from(*page) * PAGE;
-            let contents = self.contents(file, &[*page]);
-            match self.files[file].write_at(Class("replace"), vec![(at, contents)]).await {
+            let at = u64::from(*page) * PAGE_BYTES;
+            let contents = self.checkpoint_bytes(file, &[*page]);
+            match self.files[file].write_at(IoClass("replace"), vec![(at, contents)]).await {
                 // A full disk is ignored: the checkpoint also writes this page, and waits for
                 // space.
-                Err(error) if !is_full(&error) => return Err(error),
+                Err(error) if !is_disk_full(&error) => return Err(error),
                 _ => {}
             }
         }
-        for _ in 0..effects.read {
-            self.files[file].read_at(0, PAGE).await?;
+        for _ in 0..effects.pages_to_read {
+            self.files[file].read_at(0, PAGE_BYTES).await?;
         }
-        if wait >= MIN_PARK {
+        if wait >= MIN_PARK_TIME {
             let clock = self.host.clock();
             let began = clock.now();
-            let _ = clock.within(wait, unthrottled).await;
-            self.inner.lock().parked += clock.now().since(began);
+            let _ = clock.timeout(wait, unthrottled).await;
+            self.state.lock().parked_time += clock.now().since(began);
         }
         Ok(())
     }
 
     /// Updates the checkpoint and throttling state for `effects`, and returns how long the writer
     /// must park.
-    fn account_for(&self, effects: &PageEffects) -> Duration {
+    fn record_effects(&self, effects: &PageEffects) -> Duration {
         let now = self.host.now();
-        let mut inner = self.inner.lock();
+        let mut inner = self.state.lock();
         let inner = &mut *inner;
-        if effects.evicted && !std::mem::replace(&mut inner.eviction_started, true) {
+        if effects.evicted_any && !std::mem::replace(&mut inner.eviction_started, true) {
             self.host.emit(GridEvent::ReplacementStarted);
         }
-        let dirty = inner.region.dirty();
-        if dirty >= self.soft_limit() && inner.running.is_none() {
+        let dirty_pages = inner.cache.dirty_count();
+        if dirty_pages >= self.dirty_soft_limit() && inner.running_checkpoint.is_none() {
             self.checkpoint_needed.notify_one();
         }
         let state = MemoryUsage {
-            dirty,
-            capacity: self.capacity,
-            buffered: inner.region.buffered(),
-            buffer_capacity: self.buffer_capacity,
-            writers: STRIPES as u32,
+            dirty_pages,
+            capacity_pages: self.capacity_pages,
+            copied_pages: inner.cache.copied_count(),
+            checkpoint_buffer_pages: self.checkpoint_buffer_pages,
+            writer_count: STRIPE_COUNT as u32,
         };
-        let wait = inner.throttle.park(now, effects.dirtied, state, inner.running.as_ref());
-        let elapsed = now.since(inner.last_check);
-        let event_allowed =
-            inner.last_event.is_none_or(|stated| now.since(stated) >= THROTTLE_EVENT_INTERVAL);
+        let wait = inner.throttle.park_duration(
+            now,
+            effects.pages_dirtied,
+            state,
+            inner.running_checkpoint.as_ref(),
+        );
+        let elapsed = now.since(inner.last_throttle_check);
+        let event_allowed = inner
+            .last_throttle_event
+            .is_none_or(|stated| now.since(stated) >= THROTTLE_EVENT_INTERVAL);
         if elapsed >= THROTTLE_CHECK_INTERVAL && event_allowed {
-            let fraction =
-                inner.parked.as_micros() * 1_000 / (elapsed.as_micros() * STRIPES as u128);
-            (inner.parked, inner.last_check) = (Duration::ZERO, now);
-            if fraction as u64 > THROTTLE_EVENT_THRESHOLD {
-                inner.last_event = Some(now);
+            let fraction = inner.parked_time.as_micros() * 1_000
+                / (elapsed.as_micros() * STRIPE_COUNT as u128);
+            (inner.parked_time, inner.last_throttle_check) = (Duration::ZERO, now);
+            if fraction as u64 > THROTTLE_EVENT_PERMILLE {
+                inner.last_throttle_event = Some(now);
                 let parked = (fraction as u64).min(1_000);
-                self.host.emit(GridEvent::Throttled { parked, dirty: dirty.into() });
+                self.host.emit(GridEvent::Throttled { parked, dirty: dirty_pages.into() });
             }
         }
         wait
@@ -286,12 +312,12 @@ impl PageMemory {
     /// Marks each file's dirty pages for a checkpoint and returns them. The caller must have
     /// blocked writers.
     pub(crate) fn begin_checkpoint(&self, began: Mono) -> Vec<Vec<u32>> {
-        let mut inner = self.inner.lock();
-        let ratio = f64::from(inner.region.dirty()) / f64::from(self.capacity);
-        let pages = inner.region.begin_checkpoint();
+        let mut inner = self.state.lock();
+        let ratio = f64::from(inner.cache.dirty_count()) / f64::from(self.capacity_pages);
+        let pages = inner.cache.begin_checkpoint();
         let count = pages.iter().map(|file| file.len() as u32).sum();
-        inner.running = Some(inner.throttle.begin_checkpoint(began, count, ratio));
-        if !self.host.planted(Plant("room_untold")) {
+        inner.running_checkpoint = Some(inner.throttle.begin_checkpoint(began, count, ratio));
+        if !self.host.is_bug_enabled(InjectedBug("room_untold")) {
             self.space_available.notify_waiters();
         }
         pages
@@ -299,10 +325,15 @@ impl PageMemory {
 
     /// Takes up to `limit` pages to write next, in order. If the checkpoint buffer is nearly full,
     /// pages copied there come first.
-    pub(crate) fn next_pages(&self, file: usize, left: &mut Vec<u32>, limit: usize) -> Vec<u32> {
-        let region = &self.inner.lock().region;
+    pub(crate) fn take_pages_to_write(
+        &self,
+        file: usize,
+        left: &mut Vec<u32>,
+        limit: usize,
+    ) -> Vec<u32> {
+        let region = &self.state.lock().cache;
         let limit = limit.min(left.len());
-        if is_buffer_nearly_full(region.buffered(), self.buffer_capacity) {
+        if is_buffer_nearly_full(region.copied_count(), self.checkpoint_buffer_pages) {
             left.sort_by_key(|page| !region.is_copied(file, *page));
         }
         left.drain(..limit).collect()
@@ -310,45 +341,47 @@ impl PageMemory {
 
     /// Records that the checkpoint has written `pages`.
     pub(crate) fn record_written(&self, file: usize, pages: &[u32]) {
-        let mut inner = self.inner.lock();
-        let was_nearly_full = is_buffer_nearly_full(inner.region.buffered(), self.buffer_capacity);
-        let full = self.is_full(&inner);
-        inner.region.record_written(file, pages);
-        if was_nearly_full && !is_buffer_nearly_full(inner.region.buffered(), self.buffer_capacity)
+        let mut inner = self.state.lock();
+        let was_nearly_full =
+            is_buffer_nearly_full(inner.cache.copied_count(), self.checkpoint_buffer_pages);
+        let full = self.must_block_writers(&inner);
+        inner.cache.record_written(file, pages);
+        if was_nearly_full
+            && !is_buffer_nearly_full(inner.cache.copied_count(), self.checkpoint_buffer_pages)
         {
             self.unthrottled.notify_waiters();
         }
-        if full && !self.is_full(&inner) {
+        if full && !self.must_block_writers(&inner) {
             self.space_available.notify_waiters();
         }
-        if let Some(running) = &mut inner.running {
-            running.written += pages.len() as u32;
+        if let Some(running) = &mut inner.running_checkpoint {
+            running.written_pages += pages.len() as u32;
         }
     }
 
     /// Records that the checkpoint has fsynced `pages` more pages.
     pub(crate) fn record_synced(&self, pages: usize) {
-        if let Some(running) = &mut self.inner.lock().running {
-            running.synced += pages as u32;
+        if let Some(running) = &mut self.state.lock().running_checkpoint {
+            running.synced_pages += pages as u32;
         }
     }
 
     /// Ends the checkpoint, given the time it spent writing and fsyncing.
     pub(crate) fn end_checkpoint(&self, writing: Duration, syncing: Duration) {
-        let mut inner = self.inner.lock();
-        let pages = inner.running.take().map_or(0, |running| running.pages);
+        let mut inner = self.state.lock();
+        let pages = inner.running_checkpoint.take().map_or(0, |running| running.total_pages);
         inner.throttle.record_checkpoint(pages, writing, syncing);
         self.unthrottled.notify_waiters();
     }
 
     /// Whether the dirty page count requires a checkpoint.
     pub(crate) fn needs_checkpoint(&self) -> bool {
-        self.inner.lock().region.dirty() >= self.soft_limit()
+        self.state.lock().cache.dirty_count() >= self.dirty_soft_limit()
     }
 
     /// Whether a checkpoint is in progress.
     pub(crate) fn is_checkpointing(&self) -> bool {
-        self.inner.lock().running.is_some()
+        self.state.lock().running_checkpoint.is_some()
     }
 
     /// The open file of a partition's pages.
@@ -364,7 +397,7 @@ impl PageMemory {
         let mut waiting = false;
         loop {
             match attempt().await {
-                Err(error) if is_full(&error) => {}
+                Err(error) if is_disk_full(&error) => {}
                 done => {
                     if waiting {
                         self.host.emit(GridEvent::PagesRoom);

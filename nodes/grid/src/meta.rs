@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::{Chunks, Mono, Mutex};
-use raft_driver::rope::Numbers;
-use raft_driver::{GENESIS, Image, StateMachine, chain};
+use raft_driver::rope::LittleEndianReader;
+use raft_driver::{EMPTY_LOG_HASH, SnapshotImage, StateMachine, extend_chain_hash};
 use tokio::sync::Notify;
 
 use crate::lease::Leases;
@@ -23,7 +23,7 @@ use crate::lease::Leases;
 pub(crate) struct LocalLeases {
     value: Mutex<(Bytes, Arc<Leases>)>,
     /// When the value last changed on this node, in nanoseconds.
-    changed_at: AtomicU64,
+    changed_at_ns: AtomicU64,
     pub(crate) changed: Notify,
 }
 
@@ -35,7 +35,7 @@ impl LocalLeases {
 
     /// When the value last changed on this node.
     pub(crate) fn changed_at(&self) -> Mono {
-        Mono(self.changed_at.load(Ordering::Relaxed))
+        Mono(self.changed_at_ns.load(Ordering::Relaxed))
     }
 }
 
@@ -43,7 +43,7 @@ impl LocalLeases {
 const DEDUP_WINDOW: usize = 1_000;
 
 /// Encodes a compare-and-swap from `old` to `new`. `id` must be unique.
-pub(crate) fn swap(id: u64, old: &[u8], new: &[u8]) -> Bytes {
+pub(crate) fn encode_swap(id: u64, old: &[u8], new: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(12 + old.len() + new.len());
     out.put_u64_le(id);
     out.put_u32_le(old.len() as u32);
@@ -53,13 +53,13 @@ pub(crate) fn swap(id: u64, old: &[u8], new: &[u8]) -> Bytes {
 }
 
 /// Returns whether `response` reports a successful swap.
-pub(crate) fn swapped(response: &[u8]) -> bool {
+pub(crate) fn swap_succeeded(response: &[u8]) -> bool {
     response == [1]
 }
 
 /// The metastorage's state machine.
 pub(crate) struct Metastorage {
-    now: Box<dyn Fn() -> Mono + Send>,
+    clock: Box<dyn Fn() -> Mono + Send>,
     leases: Arc<LocalLeases>,
     /// The ids of recent commands, and whether each swap succeeded.
     recent_results: VecDeque<(u64, bool)>,
@@ -71,17 +71,21 @@ impl Metastorage {
         leases: &Arc<LocalLeases>,
         now: impl Fn() -> Mono + Send + 'static,
     ) -> Metastorage {
-        Metastorage { now: Box::new(now), leases: leases.clone(), recent_results: VecDeque::new() }
+        Metastorage {
+            clock: Box::new(now),
+            leases: leases.clone(),
+            recent_results: VecDeque::new(),
+        }
     }
 
-    fn swap(&self, old: Option<&[u8]>, new: Bytes) -> bool {
+    fn compare_and_swap(&self, old: Option<&[u8]>, new: Bytes) -> bool {
         let mut known = self.leases.value.lock();
         if old != Some(&known.0[..]) {
             return false;
         }
         *known = (new.clone(), Arc::new(Leases::decode(&new)));
         drop(known);
-        self.leases.changed_at.store((self.now)().0, Ordering::Relaxed);
+        self.leases.changed_at_ns.store((self.clock)().0, Ordering::Relaxed);
         self.leases.changed.notify_waiters();
         true
     }
@@ -89,13 +93,13 @@ impl Metastorage {
 
 impl StateMachine for Metastorage {
     fn apply(&mut self, _: u64, _: u64, context: &Bytes, _: &Bytes) -> Bytes {
-        let mut n = Numbers(context);
+        let mut n = LittleEndianReader(context);
         let id = n.u64().unwrap_or(0);
         let before =
             self.recent_results.iter().rfind(|(known, _)| *known == id).map(|(_, done)| *done);
         let done = before.unwrap_or_else(|| {
             let old = n.u32().and_then(|len| n.bytes(len as usize));
-            let done = self.swap(old, context.slice(context.len() - n.0.len()..));
+            let done = self.compare_and_swap(old, context.slice(context.len() - n.0.len()..));
             self.recent_results.push_back((id, done));
             done
         });
@@ -105,8 +109,8 @@ impl StateMachine for Metastorage {
         Bytes::copy_from_slice(&[done.into()])
     }
 
-    fn snapshot(&self) -> Image {
-        Image::new()
+    fn snapshot(&self) -> SnapshotImage {
+        SnapshotImage::new()
     }
 
     fn restore(&mut self, _: Chunks) -> io::Result<()> {
@@ -115,7 +119,7 @@ impl StateMachine for Metastorage {
 
     fn state_hash(&self) -> u64 {
         let known = self.leases.value.lock();
-        chain(GENESIS, 0, known.0.len() as u64, crc32fast::hash(&known.0), 0)
+        extend_chain_hash(EMPTY_LOG_HASH, 0, known.0.len() as u64, crc32fast::hash(&known.0), 0)
     }
 
     fn size(&self) -> u64 {
@@ -132,7 +136,7 @@ mod tests {
         let known = Arc::new(LocalLeases::default());
         let mut machine = Metastorage::new(&known, || Mono(5));
         let mut try_swap = |id, old: &[u8], new: &[u8]| {
-            swapped(&machine.apply(1, 1, &swap(id, old, new), &Bytes::new()))
+            swap_succeeded(&machine.apply(1, 1, &encode_swap(id, old, new), &Bytes::new()))
         };
         assert!(try_swap(1, b"", b"one"));
         assert!(!try_swap(2, b"", b"two"));

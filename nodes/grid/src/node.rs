@@ -17,58 +17,58 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::settings::Word;
+use host::settings::Keyword;
 use host::{Host, Members, Mutex, Thread, Work};
-use raft_driver::config::HeartbeatAnswer;
+use raft_driver::config::HeartbeatResponseTiming;
 use raft_driver::{ProposeError, Raft};
 use tokio::sync::{Mutex as Turns, oneshot};
 
 use crate::Config;
-use crate::call::{GroupClient, Proposal, RetryTimedOut, propose};
+use crate::call::{GroupClient, Proposal, RetryTimedOut, propose_locally};
 use crate::checkpoint::{AppliedIndices, Checkpointer};
-use crate::config::{Device, Stripe};
+use crate::config::{MetaLogDevice, MetaLogThread};
 use crate::event::GridEvent;
 use crate::flush::LogBuffer;
 use crate::lease::Lease;
-use crate::link::Links;
+use crate::link::ConnectionPool;
 use crate::liveness::FailureDetector;
 use crate::memory::PageMemory;
 use crate::meta::{LocalLeases, Metastorage};
-use crate::placement::{self, Layout, META, STRIPES, group};
+use crate::placement::{self, META_GROUP_ID, PartitionLayout, STRIPE_COUNT, group_of_partition};
 use crate::rows::{self, Rows};
-use crate::state_machine::{Command, CommandResult, Partition};
-use crate::updater::Updater;
+use crate::state_machine::{CommandResult, Partition, PartitionCommand};
+use crate::updater::LeaseUpdater;
 use crate::wire::{Refusal, Reply, Request};
 
 /// The names of the request threads, one per stripe. The log, Raft and apply threads follow.
-const SERVE: [&str; STRIPES] = ["serve1", "serve2", "serve3", "serve4"];
-const LOG: [&str; STRIPES] = ["log1", "log2", "log3", "log4"];
-const RAFT: [&str; STRIPES] = ["raft1", "raft2", "raft3", "raft4"];
-const APPLY: [&str; STRIPES] = ["apply1", "apply2", "apply3", "apply4"];
+const REQUEST_THREAD_NAMES: [&str; STRIPE_COUNT] = ["serve1", "serve2", "serve3", "serve4"];
+const LOG_THREAD_NAMES: [&str; STRIPE_COUNT] = ["log1", "log2", "log3", "log4"];
+const RAFT_THREAD_NAMES: [&str; STRIPE_COUNT] = ["raft1", "raft2", "raft3", "raft4"];
+const APPLY_THREAD_NAMES: [&str; STRIPE_COUNT] = ["apply1", "apply2", "apply3", "apply4"];
 /// The number of rows that each `BuildIndex` command indexes.
-const BUILD_ROWS: u32 = 100;
+const ROWS_PER_INDEX_COMMAND: u32 = 100;
 /// How often a request that waits for a primary checks for one.
 const PRIMARY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node's replica of a partition, with its Raft handles.
-struct Replica {
+struct PartitionReplica {
     partition: Arc<Partition>,
     raft: Raft,
-    client: GroupClient,
+    group_client: GroupClient,
     /// The last lease token announced to the Raft group. Other tasks wait on the lock during an
     /// announcement.
-    announced: Turns<u64>,
+    announced_token: Turns<u64>,
 }
 
 /// A running node.
-pub(crate) struct Node {
+pub(crate) struct GridNode {
     pub(crate) host: Host,
     me: u64,
     config: Config,
-    replicas: BTreeMap<u32, Replica>,
-    system: Raft,
+    replicas: BTreeMap<u32, PartitionReplica>,
+    meta_raft: Raft,
     leases: Arc<LocalLeases>,
-    links: Arc<Links>,
+    connection_pool: Arc<ConnectionPool>,
     request_threads: Vec<Thread>,
     /// The length and checksum of the last placeholder (all-zero) body.
     crc_cache: Mutex<(usize, u32)>,
@@ -81,11 +81,11 @@ fn raft_config(config: &Config, stripe: usize) -> raft_driver::Config {
         election_timeout: config.election_timeout,
         tick: Duration::from_millis(10),
         append_timeout: config.append_timeout,
-        heartbeat_answer: HeartbeatAnswer::AtOnce,
+        heartbeat_answer: HeartbeatResponseTiming::AtOnce,
         snapshot_every: 1_000_000_000,
-        raft_thread: Word(RAFT[stripe]),
-        wal_thread: Word(LOG[stripe]),
-        apply_thread: Word(APPLY[stripe]),
+        raft_thread: Keyword(RAFT_THREAD_NAMES[stripe]),
+        wal_thread: Keyword(LOG_THREAD_NAMES[stripe]),
+        apply_thread: Keyword(APPLY_THREAD_NAMES[stripe]),
         ..raft_driver::Config::default()
     };
     // Keep the log in one segment. `LogBuffer` flushes to separate files.
@@ -94,49 +94,51 @@ fn raft_config(config: &Config, stripe: usize) -> raft_driver::Config {
 }
 
 /// Starts the metastorage group, which stores the leases and fsyncs every write.
-async fn start_system(
+async fn start_metastorage(
     host: &Host,
     config: &Config,
     members: &Members,
     leases: &Arc<LocalLeases>,
 ) -> io::Result<Raft> {
     let mut raft = raft_config(config, 0);
-    if config.system_stripe == Stripe::Own {
-        raft.wal_thread = Word("log_system");
+    if config.system_stripe == MetaLogThread::Own {
+        raft.wal_thread = Keyword("log_system");
     }
-    (raft.raft_thread, raft.apply_thread) = (Word("raft_system"), Word("apply_system"));
+    (raft.raft_thread, raft.apply_thread) = (Keyword("raft_system"), Keyword("apply_system"));
     raft.group_commit = config.system_group_commit;
-    let dir = if config.system_device == Device::Own { "volumes/system/" } else { "system/" };
+    let dir =
+        if config.system_device == MetaLogDevice::Own { "volumes/system/" } else { "system/" };
     let machine = |_| -> Box<dyn raft_driver::StateMachine> {
         let clock = host.clock();
         Box::new(Metastorage::new(leases, move || clock.now()))
     };
-    raft_driver::start(&host.below(dir), &raft, members, &[META], machine).await
+    raft_driver::start(&host.with_subdir(dir), &raft, members, &[META_GROUP_ID], machine).await
 }
 
 /// The state shared by a node's partition groups.
-struct Common<'a> {
+struct PartitionContext<'a> {
     host: &'a Host,
     config: &'a Config,
     members: &'a Members,
-    layout: Layout,
+    layout: PartitionLayout,
     memory: Arc<PageMemory>,
-    applied: Arc<AppliedIndices>,
-    log: Arc<LogBuffer>,
-    links: Arc<Links>,
+    applied_indices: Arc<AppliedIndices>,
+    log_buffer: Arc<LogBuffer>,
+    connection_pool: Arc<ConnectionPool>,
 }
 
-impl Common<'_> {
+impl PartitionContext<'_> {
     /// Starts one Raft driver with its groups, and returns a handle to its log directory.
-    async fn start(
+    async fn start_driver(
         &self,
         assignment: &placement::DriverAssignment,
-        local_replicas: &mut BTreeMap<u32, Replica>,
+        local_replicas: &mut BTreeMap<u32, PartitionReplica>,
     ) -> io::Result<Host> {
-        let Common { host, config, members, layout, .. } = self;
-        let below = host.below(&format!("log/{}-{}/", assignment.first, assignment.stripe));
-        let thread = host.thread(APPLY[assignment.stripe]);
-        let node = (&self.memory, &self.applied, &self.log);
+        let PartitionContext { host, config, members, layout, .. } = self;
+        let below = host
+            .with_subdir(&format!("log/{}-{}/", assignment.first_node_index, assignment.stripe));
+        let thread = host.thread(APPLY_THREAD_NAMES[assignment.stripe]);
+        let node = (&self.memory, &self.applied_indices, &self.log_buffer);
         let make = |p: &u32| (*p, Arc::new(Partition::new(*p, node, thread.clone())));
         let partitions: BTreeMap<u32, Arc<Partition>> =
             assignment.partitions.iter().map(make).collect();
@@ -146,21 +148,31 @@ impl Common<'_> {
             flush_interval: Duration::from_secs(3_600),
             ..raft_config(config, assignment.stripe)
         };
-        let groups: Vec<u32> = assignment.partitions.iter().map(|p| group(*p)).collect();
+        let groups: Vec<u32> =
+            assignment.partitions.iter().map(|p| group_of_partition(*p)).collect();
         let machine = |id| -> Box<dyn raft_driver::StateMachine> {
-            let partition = placement::partition(id).expect("the group belongs to a partition");
-            Box::new(partitions[&partition].machine())
+            let partition =
+                placement::partition_of_group(id).expect("the group belongs to a partition");
+            Box::new(partitions[&partition].new_state_machine())
         };
         let all = assignment.members(*layout, members);
         let raft = raft_driver::start(&below, &raft_config, &all, &groups, machine).await?;
         for (number, partition) in partitions {
-            let replicas = layout.replicas(number).collect();
-            let context = (*host, members.me, &self.links);
-            let client =
-                GroupClient::new(context, config, group(number), replicas, Some(raft.clone()));
+            let replicas = layout.replicas_of(number).collect();
+            let context = (*host, members.me, &self.connection_pool);
+            let group_client = GroupClient::new(
+                context,
+                config,
+                group_of_partition(number),
+                replicas,
+                Some(raft.clone()),
+            );
             let raft = raft.clone();
-            let announced = Turns::new(0);
-            local_replicas.insert(number, Replica { partition, raft, client, announced });
+            let announced_token = Turns::new(0);
+            local_replicas.insert(
+                number,
+                PartitionReplica { partition, raft, group_client, announced_token },
+            );
         }
         Ok(below)
     }
@@ -169,69 +181,70 @@ impl Common<'_> {
 /// Runs a node until it is stopped or its disk fails. Called at each boot.
 pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
-    let nodes = members.all.len() as u64;
-    config.validate().and_then(|()| config.fits(nodes)).map_err(invalid)?;
+    let node_count = members.all.len() as u64;
+    config.validate().and_then(|()| config.validate_host_count(node_count)).map_err(invalid)?;
     let me = members
         .get(members.me)
         .ok_or_else(|| invalid("this host is not a member of the cluster".into()))?;
-    let partitions = config.partitions as u32;
-    let replicas = config.replicas;
-    let layout = Layout { nodes, partitions, replicas };
-    let assignments = layout.assignments(me.id);
+    let partition_count = config.partitions as u32;
+    let replication_factor = config.replicas;
+    let layout = PartitionLayout { node_count, partition_count, replication_factor };
+    let assignments = layout.driver_assignments(me.id);
     let mut local_partitions: Vec<u32> =
         assignments.iter().flat_map(|s| s.partitions.iter().copied()).collect();
     local_partitions.sort_unstable();
     host.emit(GridEvent::SeedFiltered);
-    let warnings = (config.startup_warnings + nodes - 1 - me.id % nodes) / nodes;
+    let warnings = (config.startup_warnings + node_count - 1 - me.id % node_count) / node_count;
     (0..warnings).for_each(|_| host.emit(GridEvent::GroupNoted));
-    let common = Common {
+    let common = PartitionContext {
         host: &host,
         config: &config,
         members: &members,
         layout,
         memory: PageMemory::open(&host, &config, local_partitions).await?,
-        applied: Arc::new(AppliedIndices::read(&host).await?),
-        log: LogBuffer::new(&host, &config),
-        links: Links::new(&host, &host.thread("net"), &members),
+        applied_indices: Arc::new(AppliedIndices::read_from_marker(&host).await?),
+        log_buffer: LogBuffer::new(&host, &config),
+        connection_pool: ConnectionPool::new(&host, &host.thread("net"), &members),
     };
     let leases = Arc::new(LocalLeases::default());
-    let system = start_system(&host, &config, &members, &leases).await?;
+    let meta_raft = start_metastorage(&host, &config, &members, &leases).await?;
     let mut local_replicas = BTreeMap::new();
     let mut logs = Vec::new();
     for assignment in &assignments {
-        logs.push(common.start(assignment, &mut local_replicas).await?);
+        logs.push(common.start_driver(assignment, &mut local_replicas).await?);
     }
-    let Common { memory, applied, links, .. } = common;
-    let checkpoints = Checkpointer::new(&memory, &applied, config.checkpoint_interval, logs);
-    let updater = Updater {
+    let PartitionContext { memory, applied_indices, connection_pool, .. } = common;
+    let checkpoints =
+        Checkpointer::new(&memory, &applied_indices, config.checkpoint_interval, logs);
+    let updater = LeaseUpdater {
         host: host.clone(),
         thread: host.thread("lease"),
         me: me.id,
         config: config.clone(),
         layout,
-        raft: system.clone(),
+        meta_raft: meta_raft.clone(),
         leases: leases.clone(),
-        links: links.clone(),
-        client: GroupClient::new(
-            (&host, me.id, &links),
+        connection_pool: connection_pool.clone(),
+        meta_client: GroupClient::new(
+            (&host, me.id, &connection_pool),
             &config,
-            META,
+            META_GROUP_ID,
             members.all.iter().map(|m| m.id).collect(),
-            Some(system.clone()),
+            Some(meta_raft.clone()),
         ),
         offer_responses: Mutex::default(),
-        reported_expired: Mutex::default(),
-        offers_sent: Mutex::default(),
+        reported_expired_tokens: Mutex::default(),
+        sent_offer_tokens: Mutex::default(),
         failure_detector: Arc::new(FailureDetector::new(config.lease_check)),
     };
     let listener = host.net().listen(&me.client_addr).await?;
-    let node = Arc::new(Node {
+    let node = Arc::new(GridNode {
         me: me.id,
         replicas: local_replicas,
-        system,
+        meta_raft,
         leases,
-        links,
-        request_threads: SERVE.iter().map(|name| host.thread(name)).collect(),
+        connection_pool,
+        request_threads: REQUEST_THREAD_NAMES.iter().map(|name| host.thread(name)).collect(),
         crc_cache: Mutex::new((0, 0)),
         host,
         config,
@@ -240,10 +253,10 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     node.run(Arc::new(updater), checkpoints, listener).await
 }
 
-impl Node {
+impl GridNode {
     async fn run(
         self: Arc<Self>,
-        updater: Arc<Updater>,
+        updater: Arc<LeaseUpdater>,
         checkpoints: Arc<Checkpointer>,
         listener: host::Listener,
     ) -> io::Result<()> {
@@ -251,26 +264,29 @@ impl Node {
         let net = self.host.thread("net");
         let updating = lease.spawn("grid_updater", updater.run());
         let this = self.clone();
-        let watching = lease.spawn("grid_watch", this.watch());
-        let accepting = net.spawn("grid_accept", crate::serve::accept(self.clone(), listener));
+        let watching = lease.spawn("grid_watch", this.watch_leases());
+        let accepting = net.spawn("grid_accept", crate::serve::accept_loop(self.clone(), listener));
         let (error_sender, failed) = oneshot::channel();
         let checkpointing = self.host.thread("checkpoint").spawn("grid_checkpoints", async move {
             if let Err(error) = checkpoints.run().await {
                 let _ = error_sender.send(error);
             }
         });
-        let ended = self.ended(failed).await;
+        let ended = self.wait_until_stopped(failed).await;
         checkpointing.cancel();
         [updating, watching, accepting].into_iter().for_each(host::Task::cancel);
         ended
     }
 
     /// Waits until all Raft groups have stopped, or a group or a checkpoint has failed.
-    async fn ended(&self, mut checkpoints: oneshot::Receiver<io::Error>) -> io::Result<()> {
-        let rafts = self.replicas.values().map(|replica| &replica.raft).chain([&self.system]);
-        type Ending<'a> = Pin<Box<dyn Future<Output = io::Result<()>> + Send + 'a>>;
-        let mut open: Vec<Ending<'_>> =
-            rafts.map(|raft| Box::pin(raft.ended()) as Ending<'_>).collect();
+    async fn wait_until_stopped(
+        &self,
+        mut checkpoints: oneshot::Receiver<io::Error>,
+    ) -> io::Result<()> {
+        let rafts = self.replicas.values().map(|replica| &replica.raft).chain([&self.meta_raft]);
+        type RaftExitFuture<'a> = Pin<Box<dyn Future<Output = io::Result<()>> + Send + 'a>>;
+        let mut open: Vec<RaftExitFuture<'_>> =
+            rafts.map(|raft| Box::pin(raft.ended()) as RaftExitFuture<'_>).collect();
         poll_fn(|cx| {
             let mut failed = None;
             open.retain_mut(|ending| match ending.as_mut().poll(cx) {
@@ -293,7 +309,7 @@ impl Node {
     }
 
     /// Emits this node's leases whenever they change, and announces new ones to their Raft groups.
-    async fn watch(self: Arc<Self>) {
+    async fn watch_leases(self: Arc<Self>) {
         let mut announced_tokens = BTreeMap::new();
         loop {
             let changed = self.leases.changed.notified();
@@ -302,17 +318,18 @@ impl Node {
             let now = clock.now();
             for (partition, lease) in (0..).zip(&self.leases.get().1.0) {
                 if lease.holder == self.me && lease.is_valid(wall) {
-                    let until_ns = now.0 + (lease.expires_at - wall.0);
+                    let until_ns = now.0 + (lease.expires_at_ns - wall.0);
                     let replica = GridEvent::LeaseHeld { partition, token: lease.token, until_ns };
                     self.host.emit(replica);
                     if announced_tokens.insert(partition, lease.token) != Some(lease.token) {
                         let this = self.clone();
                         let token = lease.token;
-                        let thread = &self.request_threads[placement::stripe(partition)];
+                        let thread =
+                            &self.request_threads[placement::stripe_of_partition(partition)];
                         drop(thread.spawn("grid_announce", async move {
                             let Some(replica) = this.replicas.get(&partition) else { return };
                             // If this times out, the next batch repeats the announcement.
-                            let _ = this.announce(replica, token).await;
+                            let _ = this.announce_lease(replica, token).await;
                         }));
                     }
                 }
@@ -322,19 +339,23 @@ impl Node {
     }
 
     /// Returns the partition's lease if it is currently valid.
-    fn lease(&self, partition: u32) -> Option<Lease> {
+    fn valid_lease(&self, partition: u32) -> Option<Lease> {
         let lease = self.leases.get().1.0.get(partition as usize).copied();
         lease.filter(|lease| lease.is_valid(self.host.clock().wall()))
     }
 
     /// Announces `token` to the partition's Raft group, which then rejects batches begun under
     /// older leases.
-    async fn announce(&self, replica: &Replica, token: u64) -> Result<(), RetryTimedOut> {
-        let mut announced = replica.announced.lock().await;
+    async fn announce_lease(
+        &self,
+        replica: &PartitionReplica,
+        token: u64,
+    ) -> Result<(), RetryTimedOut> {
+        let mut announced = replica.announced_token.lock().await;
         if *announced < token {
             replica
-                .client
-                .call(&Proposal::without_body(Command::Primary { token }.encode()))
+                .group_client
+                .submit(&Proposal::without_body(PartitionCommand::SetLease { token }.encode()))
                 .await?;
             *announced = token;
         }
@@ -342,46 +363,50 @@ impl Node {
     }
 
     /// The thread that serves a request.
-    pub(crate) fn thread(&self, request: &Request) -> &Thread {
+    pub(crate) fn thread_for(&self, request: &Request) -> &Thread {
         let partition = match request {
             Request::Upsert { partition, .. }
-            | Request::Index { partition }
+            | Request::BuildIndex { partition }
             | Request::Scan { partition }
-            | Request::Read { partition }
-            | Request::Compare { partition }
-            | Request::Grant { partition } => *partition,
-            Request::Command { group, .. } => placement::partition(*group).unwrap_or(0),
-            Request::Primaries => 0,
+            | Request::ScanOnLeader { partition }
+            | Request::VerifyReplica { partition }
+            | Request::OfferLease { partition } => *partition,
+            Request::Propose { group, .. } => placement::partition_of_group(*group).unwrap_or(0),
+            Request::GetPrimaries => 0,
         };
-        &self.request_threads[placement::stripe(partition)]
+        &self.request_threads[placement::stripe_of_partition(partition)]
     }
 
     /// Handles a request. Runs on the request's thread.
-    pub(crate) async fn serve(&self, request: Request, body: Bytes) -> Reply {
+    pub(crate) async fn handle_request(&self, request: Request, body: Bytes) -> Reply {
         match &request {
-            Request::Primaries => {
+            Request::GetPrimaries => {
                 let all = 0..self.config.partitions as u32;
-                Reply::Primaries(all.map(|p| self.lease(p).map_or(0, |l| l.holder)).collect())
+                Reply::Primaries(all.map(|p| self.valid_lease(p).map_or(0, |l| l.holder)).collect())
             }
             Request::Upsert { partition, .. }
-            | Request::Index { partition }
-            | Request::Scan { partition } => self.as_primary(*partition, &request, body).await,
-            Request::Read { partition } => match self.replicas.get(partition) {
+            | Request::BuildIndex { partition }
+            | Request::Scan { partition } => {
+                self.serve_or_forward(*partition, &request, body).await
+            }
+            Request::ScanOnLeader { partition } => match self.replicas.get(partition) {
                 Some(replica) => self.scan(replica, false).await,
                 None => Reply::Refused(Refusal::Nonsense),
             },
-            Request::Compare { partition } => match self.replicas.get(partition) {
+            Request::VerifyReplica { partition } => match self.replicas.get(partition) {
                 Some(replica) => {
                     self.verify_replica(replica).await;
                     Reply::Done
                 }
                 None => Reply::Refused(Refusal::Nonsense),
             },
-            Request::Command { group, context } => self.command(*group, context, body).await,
-            Request::Grant { partition } => match self.replicas.get(partition) {
-                Some(replica) => match replica.raft.leader(group(*partition)) {
+            Request::Propose { group, command: context } => {
+                self.propose_for_peer(*group, context, body).await
+            }
+            Request::OfferLease { partition } => match self.replicas.get(partition) {
+                Some(replica) => match replica.raft.leader(group_of_partition(*partition)) {
                     leader if leader == self.me => Reply::Done,
-                    leader => Reply::Leader(leader),
+                    leader => Reply::NotLeader(leader),
                 },
                 None => Reply::Refused(Refusal::Nonsense),
             },
@@ -389,16 +414,17 @@ impl Node {
     }
 
     /// Handles a request that needs the partition's primary, forwarding it if that is another node.
-    async fn as_primary(&self, partition: u32, request: &Request, body: Bytes) -> Reply {
+    async fn serve_or_forward(&self, partition: u32, request: &Request, body: Bytes) -> Reply {
         if u64::from(partition) >= self.config.partitions {
             return Reply::Refused(Refusal::Nonsense);
         }
         let clock = self.host.clock();
         let deadline = clock.now() + self.config.retry_timeout;
-        let request_token = if let Request::Upsert { token, .. } = request { *token } else { 0 };
+        let request_token =
+            if let Request::Upsert { lease_token, .. } = request { *lease_token } else { 0 };
         let lease = loop {
             // The forwarding node may have seen a new lease before this node has.
-            match self.lease(partition).filter(|lease| lease.token >= request_token) {
+            match self.valid_lease(partition).filter(|lease| lease.token >= request_token) {
                 Some(lease) => break lease,
                 None if clock.now() >= deadline => return Reply::Refused(Refusal::NotPrimary),
                 None => clock.sleep(PRIMARY_POLL_INTERVAL).await,
@@ -410,15 +436,15 @@ impl Node {
         let Some(replica) = self.replicas.get(&partition).filter(|_| lease.holder == self.me)
         else {
             let mut request = request.clone();
-            if let Request::Upsert { token, .. } = &mut request {
-                *token = lease.token;
+            if let Request::Upsert { lease_token, .. } = &mut request {
+                *lease_token = lease.token;
             }
-            let forwarded = self.links.request(lease.holder, &request, body).await;
+            let forwarded = self.connection_pool.request(lease.holder, &request, body).await;
             return forwarded.unwrap_or(Reply::Refused(Refusal::Unknown));
         };
         let outcome = match request {
             Request::Upsert { rows, .. } => self.upsert(replica, lease.token, (rows, body)).await,
-            Request::Index { .. } => self.index(replica).await,
+            Request::BuildIndex { .. } => self.build_index(replica).await,
             _ => Ok(self.scan(replica, true).await),
         };
         outcome.unwrap_or(Reply::Refused(Refusal::Unknown))
@@ -426,29 +452,29 @@ impl Node {
 
     async fn upsert(
         &self,
-        replica: &Replica,
-        token: u64,
+        replica: &PartitionReplica,
+        lease_token: u64,
         (rows, body): (&Rows, Bytes),
     ) -> Result<Reply, RetryTimedOut> {
         let number = replica.partition.number;
-        if rows::size_of(rows.count(), &body).is_none() {
+        if rows::checked_row_size(rows.count(), &body).is_none() {
             return Ok(Reply::Refused(Refusal::Nonsense));
         }
         let bytes = u64::from(rows.count()) * rows::ROW_BYTES;
-        self.announce(replica, token).await?;
-        let thread = &self.request_threads[placement::stripe(number)];
+        self.announce_lease(replica, lease_token).await?;
+        let thread = &self.request_threads[placement::stripe_of_partition(number)];
         thread.run(Work { kind: "row_lock", bytes }, || ()).await;
-        let current = self.lease(number).map_or(0, |lease| lease.token);
-        if current != token {
-            return Ok(self.reject_stale_lease(number, token, current));
+        let current = self.valid_lease(number).map_or(0, |lease| lease.token);
+        if current != lease_token {
+            return Ok(self.reject_stale_lease(number, lease_token, current));
         }
-        let context = Command::Upsert { token, rows: rows.clone() }.encode();
-        let crc = self.crc(&body);
-        let response = replica.client.call(&Proposal { context, body, crc }).await?;
+        let command = PartitionCommand::Upsert { lease_token, rows: rows.clone() }.encode();
+        let body_crc = self.body_crc(&body);
+        let response = replica.group_client.submit(&Proposal { command, body, body_crc }).await?;
         Ok(match CommandResult::decode(&response) {
             Some(CommandResult::Done { .. }) => Reply::Done,
-            Some(CommandResult::Stale { token: current }) => {
-                self.reject_stale_lease(number, token, current)
+            Some(CommandResult::StaleLease { current_token: current }) => {
+                self.reject_stale_lease(number, lease_token, current)
             }
             None => Reply::Refused(Refusal::Nonsense),
         })
@@ -461,8 +487,8 @@ impl Node {
 
     /// Returns the checksum of a body. It is cached for placeholder bodies, which are equal if
     /// their lengths are.
-    fn crc(&self, body: &Bytes) -> u32 {
-        if !rows::is_derived(body) {
+    fn body_crc(&self, body: &Bytes) -> u32 {
+        if !rows::is_placeholder(body) {
             return crc32fast::hash(body);
         }
         let mut last = self.crc_cache.lock();
@@ -472,62 +498,73 @@ impl Node {
         last.1
     }
 
-    async fn index(&self, replica: &Replica) -> Result<Reply, RetryTimedOut> {
-        replica.client.call(&Proposal::without_body(Command::CreateIndex.encode())).await?;
-        let build = Proposal::without_body(Command::BuildIndex { rows: BUILD_ROWS }.encode());
-        while let Some(CommandResult::Done { left: 1.. }) =
-            CommandResult::decode(&replica.client.call(&build).await?)
+    async fn build_index(&self, replica: &PartitionReplica) -> Result<Reply, RetryTimedOut> {
+        replica
+            .group_client
+            .submit(&Proposal::without_body(PartitionCommand::CreateIndex.encode()))
+            .await?;
+        let build = Proposal::without_body(
+            PartitionCommand::BuildIndex { row_count: ROWS_PER_INDEX_COMMAND }.encode(),
+        );
+        while let Some(CommandResult::Done { rows_to_index: 1.. }) =
+            CommandResult::decode(&replica.group_client.submit(&build).await?)
         {}
         let partition = replica.partition.number;
-        let rows = replica.partition.store().rows();
+        let rows = replica.partition.lock_table().row_count();
         self.host.emit(GridEvent::IndexBuilt { partition, rows });
         Ok(Reply::Done)
     }
 
     /// Reads a partition on its Raft leader, which may differ from its primary.
-    async fn scan(&self, replica: &Replica, may_forward: bool) -> Reply {
+    async fn scan(&self, replica: &PartitionReplica, may_forward: bool) -> Reply {
         let partition = replica.partition.number;
-        if replica.raft.read(group(partition)).await.is_err() {
-            let leader = replica.raft.leader(group(partition));
+        if replica.raft.read(group_of_partition(partition)).await.is_err() {
+            let leader = replica.raft.leader(group_of_partition(partition));
             if !may_forward || leader == 0 || leader == self.me {
                 return Reply::Refused(Refusal::NotPrimary);
             }
-            let forwarded =
-                self.links.request(leader, &Request::Read { partition }, Bytes::new()).await;
+            let forwarded = self
+                .connection_pool
+                .request(leader, &Request::ScanOnLeader { partition }, Bytes::new())
+                .await;
             return forwarded.unwrap_or(Reply::Refused(Refusal::Unknown));
         }
-        let batches = replica.partition.store().batches().to_vec();
+        let batches = replica.partition.lock_table().batches().to_vec();
         self.verify_replica(replica).await;
-        for id in replica.client.replicas().filter(|id| *id != self.me) {
+        for id in replica.group_client.replica_ids().filter(|id| *id != self.me) {
             // A replica that does not respond is not verified.
-            let _ = self.links.request(id, &Request::Compare { partition }, Bytes::new()).await;
+            let _ = self
+                .connection_pool
+                .request(id, &Request::VerifyReplica { partition }, Bytes::new())
+                .await;
         }
         Reply::Rows(batches)
     }
 
     /// Scans the local replica of a partition and emits the number of mismatches.
-    async fn verify_replica(&self, replica: &Replica) {
+    async fn verify_replica(&self, replica: &PartitionReplica) {
         let partition = replica.partition.number;
-        let mismatches = replica.partition.mismatches();
-        let rows = replica.partition.store().rows();
+        let mismatches = replica.partition.count_mismatches();
+        let rows = replica.partition.lock_table().row_count();
         let work = Work { kind: "row_scan", bytes: rows * rows::ROW_BYTES };
-        self.request_threads[placement::stripe(partition)].run(work, || ()).await;
+        self.request_threads[placement::stripe_of_partition(partition)].run(work, || ()).await;
         self.host.emit(GridEvent::Scanned { partition, rows, mismatches });
     }
 
     /// Proposes another node's command to a Raft group that this node may lead.
-    async fn command(&self, id: u32, context: &Bytes, body: Bytes) -> Reply {
-        let replica = placement::partition(id).and_then(|partition| self.replicas.get(&partition));
+    async fn propose_for_peer(&self, id: u32, context: &Bytes, body: Bytes) -> Reply {
+        let replica =
+            placement::partition_of_group(id).and_then(|partition| self.replicas.get(&partition));
         let raft = match replica {
             Some(replica) => &replica.raft,
-            None if id == META => &self.system,
+            None if id == META_GROUP_ID => &self.meta_raft,
             None => return Reply::Refused(Refusal::Nonsense),
         };
-        let crc = self.crc(&body);
-        match propose(raft, id, context, body, crc).await {
+        let crc = self.body_crc(&body);
+        match propose_locally(raft, id, context, body, crc).await {
             Ok(response) => Reply::Applied(response),
-            Err(ProposeError::NotLeader { leader }) => Reply::Leader(leader),
-            Err(ProposeError::Dropped | ProposeError::Stopped) => Reply::Leader(0),
+            Err(ProposeError::NotLeader { leader }) => Reply::NotLeader(leader),
+            Err(ProposeError::Dropped | ProposeError::Stopped) => Reply::NotLeader(0),
         }
     }
 }

@@ -13,18 +13,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use host::Chunks;
 
-use crate::PAGE;
+use crate::PAGE_BYTES;
 
 /// The usable bytes of a page, excluding its checksum.
-pub(crate) const USABLE_BYTES: usize = PAGE as usize - 4;
+pub(crate) const USABLE_PAGE_BYTES: usize = PAGE_BYTES as usize - 4;
 /// The byte that pads an index entry after its key and row number.
-const FILLER: u8 = b'.';
+const ENTRY_PADDING_BYTE: u8 = b'.';
 
-static ZEROES: [u8; 64 * PAGE as usize] = [0; 64 * PAGE as usize];
+static ZEROES: [u8; 64 * PAGE_BYTES as usize] = [0; 64 * PAGE_BYTES as usize];
 
 /// Returns `pages` pages of zeroes, at most 64.
-pub(crate) fn zeroes(pages: usize) -> Chunks {
-    Bytes::from_static(&ZEROES[..pages * PAGE as usize]).into()
+pub(crate) fn zero_pages(pages: usize) -> Chunks {
+    Bytes::from_static(&ZEROES[..pages * PAGE_BYTES as usize]).into()
 }
 
 /// The contents of one file's pages.
@@ -32,7 +32,7 @@ pub(crate) fn zeroes(pages: usize) -> Chunks {
 pub(crate) struct PageContents {
     pages: Vec<Vec<u8>>,
     /// The old contents of pages that changed before the running checkpoint wrote them.
-    old: BTreeMap<u32, Vec<u8>>,
+    checkpoint_copies: BTreeMap<u32, Vec<u8>>,
 }
 
 impl PageContents {
@@ -45,29 +45,38 @@ impl PageContents {
     ///
     /// # Panics
     /// If they do not fit, which means that the page should have been split.
-    pub(crate) fn put(&mut self, page: u32, bytes: &[u8]) {
+    pub(crate) fn append(&mut self, page: u32, bytes: &[u8]) {
         let at = page as usize;
         if self.pages.len() <= at {
             self.pages.resize(at + 1, Vec::new());
         }
         let used = self.pages[at].len();
-        assert!(used + bytes.len() <= USABLE_BYTES, "page {page} has no room after {used} bytes");
+        assert!(
+            used + bytes.len() <= USABLE_PAGE_BYTES,
+            "page {page} has no room after {used} bytes"
+        );
         self.pages[at].extend_from_slice(bytes);
     }
 
     /// Appends an index entry of `len` bytes to a page.
-    pub(crate) fn add_entry(&mut self, page: u32, len: usize, key: u32, row: u64) {
+    pub(crate) fn append_index_entry(&mut self, page: u32, len: usize, key: u32, row: u64) {
         let mut entry = [key.to_le_bytes().as_slice(), &row.to_le_bytes()].concat();
-        entry.resize(len, FILLER);
-        self.put(page, &entry);
+        entry.resize(len, ENTRY_PADDING_BYTE);
+        self.append(page, &entry);
     }
 
     /// Splits a page: moves the entries whose keys satisfy `moves` from page `from` to page `to`.
-    pub(crate) fn split(&mut self, from: u32, to: u32, len: usize, moves: impl Fn(u32) -> bool) {
+    pub(crate) fn split_page(
+        &mut self,
+        from: u32,
+        to: u32,
+        len: usize,
+        moves: impl Fn(u32) -> bool,
+    ) {
         let all = std::mem::take(&mut self.pages[from as usize]);
         for entry in all.chunks(len) {
             let key = u32::from_le_bytes(entry[..4].try_into().expect("four bytes"));
-            self.put(if moves(key) { to } else { from }, entry);
+            self.append(if moves(key) { to } else { from }, entry);
         }
     }
 
@@ -78,7 +87,7 @@ impl PageContents {
 
     /// Counts the `expected` entries (page, key, row) that are missing, plus the unexpected entries
     /// on `pages`.
-    pub(crate) fn misplaced(
+    pub(crate) fn count_misplaced(
         &self,
         pages: impl Iterator<Item = u32>,
         len: usize,
@@ -101,25 +110,25 @@ impl PageContents {
     /// it.
     pub(crate) fn save_copy(&mut self, page: u32) {
         if let Some(bytes) = self.pages.get(page as usize) {
-            self.old.insert(page, bytes.clone());
+            self.checkpoint_copies.insert(page, bytes.clone());
         }
     }
 
     /// Drops a page's saved copy once the checkpoint has written it.
     pub(crate) fn drop_copy(&mut self, page: u32) {
-        self.old.remove(&page);
+        self.checkpoint_copies.remove(&page);
     }
 
     /// Returns up to 64 pages as they were when the checkpoint began, with checksums.
     pub(crate) fn checkpoint_bytes(&self, pages: &[u32]) -> Chunks {
         if !self.is_materialised() {
-            return zeroes(pages.len());
+            return zero_pages(pages.len());
         }
         let mut all = Chunks::new();
         for page in pages {
             let now = self.pages.get(*page as usize);
-            let mut bytes = self.old.get(page).or(now).cloned().unwrap_or_default();
-            bytes.resize(USABLE_BYTES, 0);
+            let mut bytes = self.checkpoint_copies.get(page).or(now).cloned().unwrap_or_default();
+            bytes.resize(USABLE_PAGE_BYTES, 0);
             let crc = crc32fast::hash(&bytes);
             bytes.extend_from_slice(&crc.to_le_bytes());
             all.push(bytes.into());
@@ -133,10 +142,10 @@ impl PageContents {
             return 0;
         }
         let is_intact = |page: &[u8]| {
-            page.split_at_checked(USABLE_BYTES)
+            page.split_at_checked(USABLE_PAGE_BYTES)
                 .is_some_and(|(data, crc)| crc == crc32fast::hash(data).to_le_bytes())
         };
-        read.to_bytes().chunks(PAGE as usize).filter(|page| !is_intact(page)).count() as u64
+        read.to_bytes().chunks(PAGE_BYTES as usize).filter(|page| !is_intact(page)).count() as u64
     }
 }
 
@@ -147,29 +156,29 @@ mod tests {
     #[test]
     fn entries_move_when_a_page_splits() {
         let mut contents = PageContents::default();
-        (0..10).for_each(|row| contents.add_entry(3, 28, row as u32 * 10, row));
-        contents.split(3, 5, 28, |key| key >= 50);
+        (0..10).for_each(|row| contents.append_index_entry(3, 28, row as u32 * 10, row));
+        contents.split_page(3, 5, 28, |key| key >= 50);
         let expected_on = |pages: [u32; 10]| -> BTreeSet<(u32, u32, u64)> {
             (0..10).map(|row| (pages[row as usize], row as u32 * 10, row)).collect()
         };
         let right = expected_on([3, 3, 3, 3, 3, 5, 5, 5, 5, 5]);
-        assert_eq!(contents.misplaced([3, 5].into_iter(), 28, &right), 0);
+        assert_eq!(contents.count_misplaced([3, 5].into_iter(), 28, &right), 0);
         // A misplaced entry counts twice: missing on one page and extra on the other.
         let wrong = expected_on([3, 3, 3, 3, 5, 5, 5, 5, 5, 5]);
-        assert_eq!(contents.misplaced([3, 5].into_iter(), 28, &wrong), 2);
+        assert_eq!(contents.count_misplaced([3, 5].into_iter(), 28, &wrong), 2);
     }
 
     #[test]
     fn checkpoint_writes_pages_as_they_were_at_its_start() {
         let mut contents = PageContents::default();
-        contents.put(0, b"one");
+        contents.append(0, b"one");
         let before = contents.checkpoint_bytes(&[0]);
         contents.save_copy(0);
-        contents.put(0, b"two");
+        contents.append(0, b"two");
         assert_eq!(contents.checkpoint_bytes(&[0]).to_bytes(), before.to_bytes());
         contents.drop_copy(0);
         let after = contents.checkpoint_bytes(&[0]);
-        assert!(after.to_bytes().starts_with(b"onetwo") && after.len() == PAGE);
+        assert!(after.to_bytes().starts_with(b"onetwo") && after.len() == PAGE_BYTES);
         assert_eq!(contents.count_corrupt(&after), 0);
         let mut bytes = after.to_bytes().to_vec();
         bytes[1] ^= 1;
@@ -180,6 +189,6 @@ mod tests {
     #[should_panic(expected = "has no room")]
     fn overfilling_a_page_panics() {
         let mut contents = PageContents::default();
-        (0..15).for_each(|_| contents.put(0, &[7; 1_100]));
+        (0..15).for_each(|_| contents.append(0, &[7; 1_100]));
     }
 }

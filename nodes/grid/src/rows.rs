@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 use std::ops::RangeInclusive;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use raft_driver::rope::Numbers;
+use raft_driver::rope::LittleEndianReader;
 
 /// The default size of a row in messages and in the log, in bytes.
 pub const ROW_BYTES: u64 = 1_100;
@@ -33,13 +33,13 @@ pub const BODY_MAX: u64 = ROWS_MAX * ROW_BYTES;
 static ZEROES: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BODY_MAX as usize]);
 
 /// The salts that are mixed with a row's number, one per derived value.
-const KEY: u64 = 0x6b65_7900;
-const COLUMN: u64 = 0x636f_6c00;
-const VERSION: u64 = 0x7665_7200;
-const DIGEST: u64 = 0x7375_6d00;
+const KEY_SALT: u64 = 0x6b65_7900;
+const COLUMN_SALT: u64 = 0x636f_6c00;
+const VERSION_SALT: u64 = 0x7665_7200;
+const DIGEST_SALT: u64 = 0x7375_6d00;
 
 /// Splitmix64's finaliser: a bijection with good avalanche.
-fn mix(row: u64, salt: u64) -> u64 {
+fn salted_hash(row: u64, salt: u64) -> u64 {
     let mut z = row.wrapping_add(salt).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -48,43 +48,43 @@ fn mix(row: u64, salt: u64) -> u64 {
 
 /// Returns the hash of a row's key, which is its position in the key index.
 pub fn key_hash(row: u64) -> u32 {
-    mix(row, KEY) as u32
+    salted_hash(row, KEY_SALT) as u32
 }
 
 /// The partition that a row belongs to.
 pub fn partition(row: u64, partitions: u32) -> u32 {
-    (((mix(row, KEY) >> 32) * u64::from(partitions)) >> 32) as u32
+    (((salted_hash(row, KEY_SALT) >> 32) * u64::from(partitions)) >> 32) as u32
 }
 
 /// Returns a row's position in the version tree. Rows get random ids.
-pub fn version(row: u64) -> u32 {
-    mix(row, VERSION) as u32
+pub fn version_key(row: u64) -> u32 {
+    salted_hash(row, VERSION_SALT) as u32
 }
 
 /// Returns the value of a row's indexed column, which is its position in the secondary index.
-pub fn column(row: u64) -> u32 {
-    (mix(row, COLUMN) >> 32) as u32
+pub fn indexed_value(row: u64) -> u32 {
+    (salted_hash(row, COLUMN_SALT) >> 32) as u32
 }
 
 /// Returns a row's contribution to the digest of a set of rows.
 pub fn digest(row: u64) -> u64 {
-    mix(row, DIGEST)
+    salted_hash(row, DIGEST_SALT)
 }
 
 /// Returns a placeholder body of zeroes for `rows` rows of the default size.
-pub fn body(rows: u32) -> Bytes {
-    body_of(rows, ROW_BYTES)
+pub fn placeholder_body(rows: u32) -> Bytes {
+    placeholder_body_sized(rows, ROW_BYTES)
 }
 
 /// Returns a placeholder body of zeroes for `rows` rows of `row_bytes` each. The total must not
 /// exceed [`BODY_MAX`].
-pub fn body_of(rows: u32, row_bytes: u64) -> Bytes {
+pub fn placeholder_body_sized(rows: u32, row_bytes: u64) -> Bytes {
     Bytes::from_static(&ZEROES[..(u64::from(rows) * row_bytes) as usize])
 }
 
 /// Returns the size of each row in `body`, or `None` if it does not divide into `rows` rows of a
 /// valid size.
-pub fn size_of(rows: u32, body: &[u8]) -> Option<u64> {
+pub fn checked_row_size(rows: u32, body: &[u8]) -> Option<u64> {
     let total = body.len() as u64;
     let rows = u64::from(rows);
     let row_bytes = total.checked_div(rows)?;
@@ -93,20 +93,20 @@ pub fn size_of(rows: u32, body: &[u8]) -> Option<u64> {
 }
 
 /// Returns whether `body` is a placeholder of zeroes rather than real row contents.
-pub fn is_derived(body: &[u8]) -> bool {
+pub fn is_placeholder(body: &[u8]) -> bool {
     body.first() == Some(&0)
 }
 
 /// Returns a row's real contents at the default size: key, text, integer and timestamp.
-pub fn written(row: u64) -> Vec<u8> {
-    written_in(row, ROW_BYTES)
+pub fn materialise(row: u64) -> Vec<u8> {
+    materialise_sized(row, ROW_BYTES)
 }
 
 /// Returns a row's real contents, with the text sized so that the row is `row_bytes` long.
-pub fn written_in(row: u64, row_bytes: u64) -> Vec<u8> {
+pub fn materialise_sized(row: u64, row_bytes: u64) -> Vec<u8> {
     // The other fields take at most 76 bytes.
     let text = "A".repeat(row_bytes.saturating_sub(76) as usize);
-    let integer = column(row);
+    let integer = indexed_value(row);
     let mut out = format!("Primary Key {row}|{text}{row}|{integer}|{row}").into_bytes();
     out.resize(row_bytes as usize, b' ');
     out
@@ -115,11 +115,11 @@ pub fn written_in(row: u64, row_bytes: u64) -> Vec<u8> {
 /// A batch of one partition's rows, stored as ascending row numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rows {
-    first: u64,
-    last: u64,
+    first_row: u64,
+    last_row: u64,
     count: u32,
     /// The distances from each row to the next, as varints.
-    deltas: Bytes,
+    varint_deltas: Bytes,
 }
 
 impl Rows {
@@ -130,13 +130,13 @@ impl Rows {
 
     /// The range from the first row number to the last.
     pub fn span(&self) -> RangeInclusive<u64> {
-        self.first..=self.last
+        self.first_row..=self.last_row
     }
 
     /// Iterates over the row numbers in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
-        let mut row = self.first;
-        let mut steps = self.deltas.as_ref();
+        let mut row = self.first_row;
+        let mut steps = self.varint_deltas.as_ref();
         std::iter::once(row).chain(std::iter::from_fn(move || {
             row += read_varint(&mut steps)?;
             Some(row)
@@ -144,21 +144,33 @@ impl Rows {
     }
 
     /// Returns the rows' concatenated contents at the default row size.
+    pub fn materialise(&self) -> Bytes {
+        self.materialise_sized(ROW_BYTES)
+    }
+
+    /// The released name of [`Self::materialise`].
+    #[doc(hidden)]
     pub fn written(&self) -> Bytes {
-        self.written_in(ROW_BYTES)
+        self.materialise()
     }
 
     /// Returns the rows' concatenated contents at `row_bytes` per row.
-    pub fn written_in(&self, row_bytes: u64) -> Bytes {
+    pub fn materialise_sized(&self, row_bytes: u64) -> Bytes {
         let mut out = BytesMut::with_capacity(self.count as usize * row_bytes as usize);
-        self.iter().for_each(|row| out.put_slice(&written_in(row, row_bytes)));
+        self.iter().for_each(|row| out.put_slice(&materialise_sized(row, row_bytes)));
         out.freeze()
     }
 
+    /// The released name of [`Self::materialise_sized`].
+    #[doc(hidden)]
+    pub fn written_in(&self, row_bytes: u64) -> Bytes {
+        self.materialise_sized(row_bytes)
+    }
+
     /// Extracts the bytes of the rows in `subset` from `body`, the body of this batch.
-    pub fn part(&self, subset: &Rows, body: &Bytes) -> Bytes {
+    pub fn subset_body(&self, subset: &Rows, body: &Bytes) -> Bytes {
         let row_bytes = body.len() / self.count as usize;
-        if is_derived(body) || subset.count == self.count {
+        if is_placeholder(body) || subset.count == self.count {
             return body.slice(..subset.count as usize * row_bytes);
         }
         let mut out = BytesMut::new();
@@ -171,14 +183,21 @@ impl Rows {
         out.freeze()
     }
 
+    /// The released name of [`Self::subset_body`].
+    #[doc(hidden)]
+    pub fn part(&self, subset: &Rows, body: &Bytes) -> Bytes {
+        self.subset_body(subset, body)
+    }
+
     /// Counts the rows whose bytes in `body` are corrupt. Returns 0 for a placeholder body.
     pub fn count_corrupt(&self, body: &[u8]) -> u64 {
-        if is_derived(body) {
+        if is_placeholder(body) {
             return 0;
         }
         let row_bytes = body.len() / self.count as usize;
         let stored = self.iter().zip(body.chunks(row_bytes));
-        stored.filter(|(row, bytes)| written_in(*row, row_bytes as u64) != *bytes).count() as u64
+        stored.filter(|(row, bytes)| materialise_sized(*row, row_bytes as u64) != *bytes).count()
+            as u64
     }
 
     /// The released name of [`Self::count_corrupt`].
@@ -189,32 +208,37 @@ impl Rows {
 
     /// Appends the encoded row numbers to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
-        out.put_u64_le(self.first);
-        out.put_u64_le(self.last);
+        out.put_u64_le(self.first_row);
+        out.put_u64_le(self.last_row);
         out.put_u32_le(self.count);
-        out.put_u32_le(self.deltas.len() as u32);
-        out.put_slice(&self.deltas);
+        out.put_u32_le(self.varint_deltas.len() as u32);
+        out.put_slice(&self.varint_deltas);
     }
 
     /// Decodes a batch that spans from offset `at` to the end of `message`, without copying.
     /// Returns `None` if it is malformed.
     pub fn decode(message: &Bytes, at: usize) -> Option<Rows> {
-        let mut n = Numbers(message.get(at..)?);
-        let first = n.u64()?;
-        let last = n.u64()?;
+        let mut n = LittleEndianReader(message.get(at..)?);
+        let first_row = n.u64()?;
+        let last_row = n.u64()?;
         let count = n.u32()?;
         let len = n.u32()?;
         let rest = n.0.len();
         if rest != len as usize || count == 0 || u64::from(count) > ROWS_MAX {
             return None;
         }
-        let rows = Rows { first, last, count, deltas: message.slice(message.len() - rest..) };
+        let rows = Rows {
+            first_row,
+            last_row,
+            count,
+            varint_deltas: message.slice(message.len() - rest..),
+        };
         rows.is_valid().then_some(rows)
     }
 
     fn is_valid(&self) -> bool {
-        let mut row = self.first;
-        let mut steps = self.deltas.as_ref();
+        let mut row = self.first_row;
+        let mut steps = self.varint_deltas.as_ref();
         let mut count = 1u32;
         while !steps.is_empty() {
             let Some(next) = read_varint(&mut steps).and_then(|step| row.checked_add(step)) else {
@@ -225,7 +249,7 @@ impl Rows {
             }
             (row, count) = (next, count.saturating_add(1));
         }
-        (row, count) == (self.last, self.count)
+        (row, count) == (self.last_row, self.count)
     }
 }
 
@@ -246,26 +270,26 @@ fn read_varint(steps: &mut &[u8]) -> Option<u64> {
 /// Collects one partition's rows into a [`Rows`] batch.
 #[derive(Debug, Default)]
 pub struct RowsBuilder {
-    first: u64,
-    last: u64,
+    first_row: u64,
+    last_row: u64,
     count: u32,
-    deltas: Vec<u8>,
+    varint_deltas: Vec<u8>,
 }
 
 impl RowsBuilder {
     /// Adds a row, whose number must be greater than all added so far.
     pub fn push(&mut self, row: u64) {
         if self.count == 0 {
-            self.first = row;
+            self.first_row = row;
         } else {
-            let mut step = row - self.last;
+            let mut step = row - self.last_row;
             while step > 127 {
-                self.deltas.push(step as u8 | 128);
+                self.varint_deltas.push(step as u8 | 128);
                 step >>= 7;
             }
-            self.deltas.push(step as u8);
+            self.varint_deltas.push(step as u8);
         }
-        self.last = row;
+        self.last_row = row;
         self.count += 1;
     }
 
@@ -276,14 +300,30 @@ impl RowsBuilder {
 
     /// Returns the collected rows and resets the builder, or `None` if it is empty.
     pub fn take(&mut self) -> Option<Rows> {
-        let RowsBuilder { first, last, count, deltas: steps } = std::mem::take(self);
-        (count > 0).then(|| Rows { first, last, count, deltas: steps.into() })
+        let RowsBuilder { first_row, last_row, count, varint_deltas: steps } = std::mem::take(self);
+        (count > 0).then(|| Rows { first_row, last_row, count, varint_deltas: steps.into() })
     }
 }
 
 // Released names.
 #[doc(hidden)]
 pub use self::RowsBuilder as Gathering;
+#[doc(hidden)]
+pub use self::checked_row_size as size_of;
+#[doc(hidden)]
+pub use self::indexed_value as column;
+#[doc(hidden)]
+pub use self::is_placeholder as is_derived;
+#[doc(hidden)]
+pub use self::materialise as written;
+#[doc(hidden)]
+pub use self::materialise_sized as written_in;
+#[doc(hidden)]
+pub use self::placeholder_body as body;
+#[doc(hidden)]
+pub use self::placeholder_body_sized as body_of;
+#[doc(hidden)]
+pub use self::version_key as version;
 
 #[cfg(test)]
 mod tests {
@@ -304,13 +344,17 @@ mod tests {
     #[test]
     fn row_has_the_requested_size() {
         for size in [ROW_BYTES_MIN, ROW_BYTES, ROW_BYTES_MAX] {
-            let row = written_in(9_999_999_999, size);
+            let row = materialise_sized(9_999_999_999, size);
             assert!(row.len() as u64 == size && row.trim_ascii_end().ends_with(b"|9999999999"));
-            assert_eq!(size_of(3, &body_of(3, size)), Some(size));
+            assert_eq!(checked_row_size(3, &placeholder_body_sized(3, size)), Some(size));
         }
-        assert_eq!(written(7), written_in(7, ROW_BYTES));
+        assert_eq!(materialise(7), materialise_sized(7, ROW_BYTES));
         for (rows, bytes) in [(3, 3_301), (3, 30), (1, 16_001), (0, 1_100), (0, 0)] {
-            assert_eq!(size_of(rows, &vec![0; bytes]), None, "{rows} rows in {bytes} bytes");
+            assert_eq!(
+                checked_row_size(rows, &vec![0; bytes]),
+                None,
+                "{rows} rows in {bytes} bytes"
+            );
         }
     }
 
@@ -342,12 +386,12 @@ mod tests {
             let total = build_batch(&mut rows.keys().copied()).expect("the batch is not empty");
             let some = build_batch(&mut rows.iter().filter(|(_, there)| **there).map(|(row, _)| *row));
             if let Some(some) = some {
-                let part = total.part(&some, &total.written_in(size));
-                prop_assert_eq!((some.count_corrupt(&part), &part), (0, &some.written_in(size)));
-                let placeholder = total.part(&some, &body_of(total.count(), size));
-                prop_assert_eq!(size_of(some.count(), &placeholder), Some(size));
+                let part = total.subset_body(&some, &total.materialise_sized(size));
+                prop_assert_eq!((some.count_corrupt(&part), &part), (0, &some.materialise_sized(size)));
+                let placeholder = total.subset_body(&some, &placeholder_body_sized(total.count(), size));
+                prop_assert_eq!(checked_row_size(some.count(), &placeholder), Some(size));
             }
-            let mut corrupt = total.written_in(size).to_vec();
+            let mut corrupt = total.materialise_sized(size).to_vec();
             corrupt[size as usize / 2] ^= 1;
             prop_assert_eq!(total.count_corrupt(&corrupt), 1);
         }

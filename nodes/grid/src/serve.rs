@@ -7,35 +7,35 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Class, Conn, Listener, Receiver, Sender};
+use host::{Conn, IoClass, Listener, Receiver, Sender};
 use tokio::sync::mpsc;
 
-use crate::node::Node;
+use crate::node::GridNode;
 use crate::wire::{Reply, Request};
 
 /// Pause after a failed accept.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Accepts and serves connections forever.
-pub(crate) async fn accept(node: Arc<Node>, listener: Listener) {
+pub(crate) async fn accept_loop(node: Arc<GridNode>, listener: Listener) {
     loop {
         match listener.accept().await {
             Ok(conn) => spawn_connection(&node, conn),
-            Err(_) => node.host.clock().sleep(ACCEPT_PAUSE).await,
+            Err(_) => node.host.clock().sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
 
-fn spawn_connection(node: &Arc<Node>, conn: Conn) {
+fn spawn_connection(node: &Arc<GridNode>, conn: Conn) {
     let (sender, receiver) = conn.split();
     let (replies, outgoing) = mpsc::unbounded_channel();
     let thread = node.host.thread("net");
-    drop(thread.spawn("grid_reply", reply(sender, outgoing)));
-    drop(thread.spawn("grid_receive", receive(node.clone(), receiver, replies)));
+    drop(thread.spawn("grid_reply", send_replies(sender, outgoing)));
+    drop(thread.spawn("grid_receive", receive_requests(node.clone(), receiver, replies)));
 }
 
-async fn receive(
-    node: Arc<Node>,
+async fn receive_requests(
+    node: Arc<GridNode>,
     mut receiver: Receiver,
     replies: mpsc::UnboundedSender<(u64, Reply)>,
 ) {
@@ -43,17 +43,17 @@ async fn receive(
         let Some((id, request, body)) = Request::decode(&frame) else { return };
         let handler = node.clone();
         let replies = replies.clone();
-        let thread = node.thread(&request).clone();
+        let thread = node.thread_for(&request).clone();
         drop(thread.spawn("grid_request", async move {
-            let reply = handler.serve(request, body).await;
+            let reply = handler.handle_request(request, body).await;
             let _ = replies.send((id, reply));
         }));
     }
 }
 
-async fn reply(mut sender: Sender, mut outgoing: mpsc::UnboundedReceiver<(u64, Reply)>) {
+async fn send_replies(mut sender: Sender, mut outgoing: mpsc::UnboundedReceiver<(u64, Reply)>) {
     while let Some((id, reply)) = outgoing.recv().await {
-        if sender.send(Class("reply"), reply.encode(id)).await.is_err() {
+        if sender.send(IoClass("reply"), reply.encode(id)).await.is_err() {
             return;
         }
     }

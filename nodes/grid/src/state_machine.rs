@@ -14,70 +14,70 @@ use std::io;
 use std::sync::{Arc, MutexGuard};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use host::{Chunks, Mutex, Plant, Thread, Work};
-use raft_driver::rope::Numbers;
-use raft_driver::{Image, Settling, StateMachine};
+use host::{Chunks, InjectedBug, Mutex, Thread, Work};
+use raft_driver::rope::LittleEndianReader;
+use raft_driver::{SnapshotImage, StateMachine, StateMachineFuture};
 
 use crate::checkpoint::AppliedIndices;
 use crate::flush::LogBuffer;
 use crate::memory::PageMemory;
 use crate::rows::{ROW_BYTES, Rows};
-use crate::store::{Pages, Store};
+use crate::store::{PageAccessor, PartitionTable};
 
 /// The number of rows whose pages are updated per lock acquisition.
 const ROWS_PER_LOCK: usize = 28;
 
 /// A command in a partition's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Command {
+pub(crate) enum PartitionCommand {
     /// Adds rows, under a lease.
-    Upsert { token: u64, rows: Rows },
+    Upsert { lease_token: u64, rows: Rows },
     /// Makes `token` the current lease, fencing older ones.
-    Primary { token: u64 },
+    SetLease { token: u64 },
     /// Creates the secondary index.
     CreateIndex,
-    /// Adds the next `rows` existing rows to the secondary index.
-    BuildIndex { rows: u32 },
+    /// Adds the next `row_count` existing rows to the secondary index.
+    BuildIndex { row_count: u32 },
 }
 
 /// The state machine's response to a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandResult {
-    /// The command was applied. For `BuildIndex`, `left` rows remain to be indexed.
-    Done { left: u64 },
-    /// The command's lease is outdated. `token` is the current one.
-    Stale { token: u64 },
+    /// The command was applied. For `BuildIndex`, `rows_to_index` rows remain to be indexed.
+    Done { rows_to_index: u64 },
+    /// The command's lease is outdated. `current_token` is the current one.
+    StaleLease { current_token: u64 },
 }
 
-impl Command {
+impl PartitionCommand {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         match self {
-            Command::Upsert { token, rows } => {
+            PartitionCommand::Upsert { lease_token, rows } => {
                 out.put_u8(1);
-                out.put_u64_le(*token);
+                out.put_u64_le(*lease_token);
                 rows.encode(&mut out);
             }
-            Command::Primary { token } => {
+            PartitionCommand::SetLease { token } => {
                 out.put_u8(2);
                 out.put_u64_le(*token);
             }
-            Command::CreateIndex => out.put_u8(3),
-            Command::BuildIndex { rows } => {
+            PartitionCommand::CreateIndex => out.put_u8(3),
+            PartitionCommand::BuildIndex { row_count } => {
                 out.put_u8(4);
-                out.put_u32_le(*rows);
+                out.put_u32_le(*row_count);
             }
         }
         out.freeze()
     }
 
-    pub(crate) fn decode(bytes: &Bytes) -> Option<Command> {
-        let mut n = Numbers(bytes);
+    pub(crate) fn decode(bytes: &Bytes) -> Option<PartitionCommand> {
+        let mut n = LittleEndianReader(bytes);
         Some(match n.u8()? {
-            1 => Command::Upsert { token: n.u64()?, rows: Rows::decode(bytes, 9)? },
-            2 => Command::Primary { token: n.u64()? },
-            3 => Command::CreateIndex,
-            4 => Command::BuildIndex { rows: n.u32()? },
+            1 => PartitionCommand::Upsert { lease_token: n.u64()?, rows: Rows::decode(bytes, 9)? },
+            2 => PartitionCommand::SetLease { token: n.u64()? },
+            3 => PartitionCommand::CreateIndex,
+            4 => PartitionCommand::BuildIndex { row_count: n.u32()? },
             _ => return None,
         })
     }
@@ -86,8 +86,8 @@ impl Command {
 impl CommandResult {
     fn encode(self) -> Bytes {
         let (kind, number) = match self {
-            CommandResult::Done { left } => (0, left),
-            CommandResult::Stale { token } => (1, token),
+            CommandResult::Done { rows_to_index } => (0, rows_to_index),
+            CommandResult::StaleLease { current_token } => (1, current_token),
         };
         let mut out = BytesMut::with_capacity(9);
         out.put_u8(kind);
@@ -96,18 +96,18 @@ impl CommandResult {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<CommandResult> {
-        let mut n = Numbers(bytes);
+        let mut n = LittleEndianReader(bytes);
         match (n.u8()?, n.u64()?) {
-            (0, left) => Some(CommandResult::Done { left }),
-            (1, token) => Some(CommandResult::Stale { token }),
+            (0, rows_to_index) => Some(CommandResult::Done { rows_to_index }),
+            (1, current_token) => Some(CommandResult::StaleLease { current_token }),
             _ => None,
         }
     }
 }
 
 /// The page updates still to be made for an applied command.
-enum Job {
-    Place(Rows),
+enum PageUpdate {
+    PlaceRows(Rows),
     CreateIndex,
     BuildIndex(u32),
 }
@@ -116,20 +116,20 @@ enum Job {
 pub(crate) struct Partition {
     pub(crate) number: u32,
     /// The index of the partition's file in the page memory.
-    file: usize,
-    store: Mutex<Store>,
+    file_index: usize,
+    table: Mutex<PartitionTable>,
     memory: Arc<PageMemory>,
-    applied: Arc<AppliedIndices>,
-    log: Arc<LogBuffer>,
+    applied_indices: Arc<AppliedIndices>,
+    log_buffer: Arc<LogBuffer>,
     /// The last log index whose pages were on disk at boot.
-    durable: u64,
-    thread: Thread,
+    checkpoint_index_at_boot: u64,
+    apply_thread: Thread,
     bugs: InjectedBugs,
 }
 
 /// The injected bugs that are enabled.
 struct InjectedBugs {
-    batch_lost: bool,
+    drop_batch_in_checkpoint: bool,
     duplicate_index_entries: bool,
 }
 
@@ -137,83 +137,112 @@ impl Partition {
     pub(crate) fn new(
         number: u32,
         (memory, applied, log): (&Arc<PageMemory>, &Arc<AppliedIndices>, &Arc<LogBuffer>),
-        thread: Thread,
+        apply_thread: Thread,
     ) -> Partition {
-        let file =
+        let file_index =
             memory.partitions.binary_search(&number).expect("the partition is stored on this node");
         let memory = memory.clone();
-        let applied = applied.clone();
-        let log = log.clone();
-        let store = Mutex::default();
-        let durable = applied.get(number);
-        let is_injected = |name| memory.host.planted(Plant(name));
+        let applied_indices = applied.clone();
+        let log_buffer = log.clone();
+        let table = Mutex::default();
+        let checkpoint_index_at_boot = applied_indices.get(number);
+        let is_injected = |name| memory.host.is_bug_enabled(InjectedBug(name));
         let bugs = InjectedBugs {
-            batch_lost: is_injected("batch_lost_at_checkpoint"),
+            drop_batch_in_checkpoint: is_injected("batch_lost_at_checkpoint"),
             duplicate_index_entries: is_injected("entries_made_again"),
         };
-        Partition { number, file, store, memory, applied, log, durable, thread, bugs }
+        Partition {
+            number,
+            file_index,
+            table,
+            memory,
+            applied_indices,
+            log_buffer,
+            checkpoint_index_at_boot,
+            apply_thread,
+            bugs,
+        }
     }
 
-    pub(crate) fn store(&self) -> MutexGuard<'_, Store> {
-        self.store.lock()
+    pub(crate) fn lock_table(&self) -> MutexGuard<'_, PartitionTable> {
+        self.table.lock()
     }
 
     /// Counts corrupt rows and missing or extra index entries.
-    pub(crate) fn mismatches(&self) -> u64 {
-        self.memory.count_mismatches(self.file, |contents| self.store().mismatches(contents))
+    pub(crate) fn count_mismatches(&self) -> u64 {
+        self.memory.count_mismatches(self.file_index, |contents| {
+            self.lock_table().count_mismatches(contents)
+        })
     }
 
     /// Adds rows to the table and returns those whose pages need updating.
-    fn add(&self, rows: Rows, body: &Bytes) -> Option<Rows> {
-        if self.bugs.batch_lost && self.memory.is_checkpointing() {
+    fn add_rows(&self, rows: Rows, body: &Bytes) -> Option<Rows> {
+        if self.bugs.drop_batch_in_checkpoint && self.memory.is_checkpointing() {
             return None;
         }
-        let new = self.store().add(&rows, body);
+        let new = self.lock_table().add_rows(&rows, body);
         if self.bugs.duplicate_index_entries { Some(rows) } else { new }
     }
 
     /// Creates the state machine for the partition's Raft group.
-    pub(crate) fn machine(self: &Arc<Self>) -> PartitionStateMachine {
+    pub(crate) fn new_state_machine(self: &Arc<Self>) -> PartitionStateMachine {
         let partition = self.clone();
-        let jobs = Vec::new();
-        PartitionStateMachine { partition, token: 0, unindexed: None, jobs, bytes: 0, index: 0 }
+        let pending_updates = Vec::new();
+        PartitionStateMachine {
+            partition,
+            lease_token: 0,
+            unindexed_rows: None,
+            pending_updates,
+            pending_command_bytes: 0,
+            applied_index: 0,
+        }
     }
 
-    async fn settle(self: Arc<Self>, jobs: Vec<Job>, bytes: u64, index: u64) -> io::Result<()> {
+    async fn apply_page_updates(
+        self: Arc<Self>,
+        jobs: Vec<PageUpdate>,
+        bytes: u64,
+        index: u64,
+    ) -> io::Result<()> {
         for job in jobs {
-            if index <= self.durable {
-                self.memory.replay(self.file, |pages| self.run_job(&job, pages));
+            if index <= self.checkpoint_index_at_boot {
+                self.memory.with_replay_pages(self.file_index, |pages| {
+                    self.replay_page_update(&job, pages)
+                });
                 continue;
             }
             match &job {
-                Job::Place(rows) => self.place(rows).await?,
-                Job::CreateIndex => {
+                PageUpdate::PlaceRows(rows) => self.place_rows(rows).await?,
+                PageUpdate::CreateIndex => {
                     let work = Work { kind: "index_create", bytes: 0 };
-                    let create = |_, pages: &mut Pages<'_>| self.store().create_index(pages);
-                    self.memory.change(&self.thread, work, (self.file, 1), create).await?;
+                    let create =
+                        |_, pages: &mut PageAccessor<'_>| self.lock_table().create_index(pages);
+                    self.memory
+                        .modify_pages(&self.apply_thread, work, (self.file_index, 1), create)
+                        .await?;
                 }
-                Job::BuildIndex(rows) => self.build(*rows).await?,
+                PageUpdate::BuildIndex(rows) => self.index_next_rows(*rows).await?,
             }
         }
-        if index > self.durable {
-            self.applied.set(self.number, index);
-            self.log.record_append(bytes);
+        if index > self.checkpoint_index_at_boot {
+            self.applied_indices.set(self.number, index);
+            self.log_buffer.record_append(bytes);
         }
         Ok(())
     }
 
     /// Runs a whole job synchronously.
-    fn run_job(&self, job: &Job, pages: &mut Pages<'_>) {
-        let mut store = self.store();
+    fn replay_page_update(&self, job: &PageUpdate, pages: &mut PageAccessor<'_>) {
+        let mut store = self.lock_table();
         match job {
-            Job::Place(rows) => rows.iter().for_each(|row| store.place(row, pages)),
-            Job::CreateIndex => store.create_index(pages),
-            Job::BuildIndex(rows) => store.build(u64::from(*rows), pages),
+            PageUpdate::PlaceRows(rows) => rows.iter().for_each(|row| store.place_row(row, pages)),
+            PageUpdate::CreateIndex => store.create_index(pages),
+            PageUpdate::BuildIndex(rows) => store.index_next_rows(u64::from(*rows), pages),
         }
     }
 
-    async fn place(&self, rows: &Rows) -> io::Result<()> {
-        let indexed = self.store().is_indexed();
+    async fn place_rows(&self, rows: &Rows) -> io::Result<()> {
+        let indexed = self.lock_table().has_secondary_index();
         let kind = if indexed { "row_apply_indexed" } else { "row_apply" };
         let mut rows = rows.iter();
         let mut chunk = Vec::with_capacity(ROWS_PER_LOCK);
@@ -224,25 +253,28 @@ impl Partition {
                 return Ok(());
             }
             let work = Work { kind, bytes: chunk.len() as u64 * ROW_BYTES };
-            let steps = (self.file, chunk.len());
-            let place = |at: usize, pages: &mut Pages<'_>| {
-                let mut store = self.store();
+            let steps = (self.file_index, chunk.len());
+            let place = |at: usize, pages: &mut PageAccessor<'_>| {
+                let mut store = self.lock_table();
                 if at == 0 {
                     store.prefetch(&chunk, pages);
                 }
-                store.place(chunk[at], pages);
+                store.place_row(chunk[at], pages);
             };
-            self.memory.change(&self.thread, work, steps, place).await?;
+            self.memory.modify_pages(&self.apply_thread, work, steps, place).await?;
         }
     }
 
-    async fn build(&self, rows: u32) -> io::Result<()> {
+    async fn index_next_rows(&self, rows: u32) -> io::Result<()> {
         let mut left = u64::from(rows);
         while left > 0 {
             let chunk = left.min(ROWS_PER_LOCK as u64);
             let work = Work { kind: "row_index", bytes: chunk * ROW_BYTES };
-            let build = |_, pages: &mut Pages<'_>| self.store().build(1, pages);
-            self.memory.change(&self.thread, work, (self.file, chunk as usize), build).await?;
+            let build =
+                |_, pages: &mut PageAccessor<'_>| self.lock_table().index_next_rows(1, pages);
+            self.memory
+                .modify_pages(&self.apply_thread, work, (self.file_index, chunk as usize), build)
+                .await?;
             left -= chunk;
         }
         Ok(())
@@ -253,14 +285,14 @@ impl Partition {
 pub(crate) struct PartitionStateMachine {
     partition: Arc<Partition>,
     /// The token of the current lease.
-    token: u64,
+    lease_token: u64,
     /// The number of rows still to index, once the index exists. Tracked here because page updates
     /// lag behind.
-    unindexed: Option<u64>,
-    jobs: Vec<Job>,
-    /// The total size of the commands that produced `jobs`.
-    bytes: u64,
-    index: u64,
+    unindexed_rows: Option<u64>,
+    pending_updates: Vec<PageUpdate>,
+    /// The total size of the commands that produced `pending_updates`.
+    pending_command_bytes: u64,
+    applied_index: u64,
 }
 
 impl StateMachine for PartitionStateMachine {
@@ -269,31 +301,35 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, data: &Bytes) -> Bytes {
-        (self.index, self.bytes) = (index, self.bytes + (context.len() + data.len()) as u64);
-        let mut left = 0;
-        match Command::decode(context).expect("the Raft driver only applies known commands") {
-            Command::Upsert { token, .. } if token < self.token => {
-                return CommandResult::Stale { token: self.token }.encode();
+        (self.applied_index, self.pending_command_bytes) =
+            (index, self.pending_command_bytes + (context.len() + data.len()) as u64);
+        let mut rows_to_index = 0;
+        match PartitionCommand::decode(context)
+            .expect("the Raft driver only applies known commands")
+        {
+            PartitionCommand::Upsert { lease_token, .. } if lease_token < self.lease_token => {
+                return CommandResult::StaleLease { current_token: self.lease_token }.encode();
             }
-            Command::Upsert { rows, .. } => {
-                self.jobs.extend(self.partition.add(rows, data).map(Job::Place));
+            PartitionCommand::Upsert { rows, .. } => {
+                self.pending_updates
+                    .extend(self.partition.add_rows(rows, data).map(PageUpdate::PlaceRows));
             }
-            Command::Primary { token } => self.token = self.token.max(token),
-            Command::CreateIndex => {
-                self.unindexed.get_or_insert_with(|| self.partition.store().rows());
-                self.jobs.push(Job::CreateIndex);
+            PartitionCommand::SetLease { token } => self.lease_token = self.lease_token.max(token),
+            PartitionCommand::CreateIndex => {
+                self.unindexed_rows.get_or_insert_with(|| self.partition.lock_table().row_count());
+                self.pending_updates.push(PageUpdate::CreateIndex);
             }
-            Command::BuildIndex { rows } => {
-                left = self.unindexed.unwrap_or(0).saturating_sub(rows.into());
-                self.unindexed = Some(left);
-                self.jobs.push(Job::BuildIndex(rows));
+            PartitionCommand::BuildIndex { row_count } => {
+                rows_to_index = self.unindexed_rows.unwrap_or(0).saturating_sub(row_count.into());
+                self.unindexed_rows = Some(rows_to_index);
+                self.pending_updates.push(PageUpdate::BuildIndex(row_count));
             }
         }
-        CommandResult::Done { left }.encode()
+        CommandResult::Done { rows_to_index }.encode()
     }
 
-    fn snapshot(&self) -> Image {
-        Image::new()
+    fn snapshot(&self) -> SnapshotImage {
+        SnapshotImage::new()
     }
 
     fn restore(&mut self, _: Chunks) -> io::Result<()> {
@@ -301,7 +337,7 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn state_hash(&self) -> u64 {
-        self.partition.store().digest() ^ self.token
+        self.partition.lock_table().digest() ^ self.lease_token
     }
 
     fn size(&self) -> u64 {
@@ -312,11 +348,11 @@ impl StateMachine for PartitionStateMachine {
         true
     }
 
-    fn settle(&mut self) -> Option<Settling> {
-        let jobs = std::mem::take(&mut self.jobs);
-        let bytes = std::mem::take(&mut self.bytes);
+    fn settle(&mut self) -> Option<StateMachineFuture> {
+        let jobs = std::mem::take(&mut self.pending_updates);
+        let bytes = std::mem::take(&mut self.pending_command_bytes);
         let partition = self.partition.clone();
-        Some(Box::pin(partition.settle(jobs, bytes, self.index)))
+        Some(Box::pin(partition.apply_page_updates(jobs, bytes, self.applied_index)))
     }
 }
 
@@ -331,16 +367,19 @@ mod tests {
         (5..50).for_each(|row| builder.push(row));
         let rows = builder.take().expect("the batch is not empty");
         let all = [
-            Command::Upsert { token: 7, rows },
-            Command::Primary { token: 8 },
-            Command::CreateIndex,
-            Command::BuildIndex { rows: 100 },
+            PartitionCommand::Upsert { lease_token: 7, rows },
+            PartitionCommand::SetLease { token: 8 },
+            PartitionCommand::CreateIndex,
+            PartitionCommand::BuildIndex { row_count: 100 },
         ];
         for command in all {
-            assert_eq!(Command::decode(&command.encode()), Some(command));
+            assert_eq!(PartitionCommand::decode(&command.encode()), Some(command));
         }
-        assert_eq!(Command::decode(&Bytes::from_static(b"\x09")), None);
-        for result in [CommandResult::Done { left: 3 }, CommandResult::Stale { token: 4 }] {
+        assert_eq!(PartitionCommand::decode(&Bytes::from_static(b"\x09")), None);
+        for result in [
+            CommandResult::Done { rows_to_index: 3 },
+            CommandResult::StaleLease { current_token: 4 },
+        ] {
             assert_eq!(CommandResult::decode(&result.encode()), Some(result));
         }
     }

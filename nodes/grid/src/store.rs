@@ -15,19 +15,19 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 
-use crate::PAGE;
-use crate::page_contents::{PageContents, USABLE_BYTES};
-use crate::region::{PageEffects, Region};
+use crate::PAGE_BYTES;
+use crate::page_contents::{PageContents, USABLE_PAGE_BYTES};
+use crate::region::{PageCache, PageEffects};
 use crate::rows::{self, ROW_BYTES, Rows, RowsBuilder};
-use crate::tree::Tree;
+use crate::tree::BTreeModel;
 
 /// The per-row overhead on a page: a header and a slot. A page holds 14 rows of 1,100 bytes.
-const ROW_OVERHEAD: u64 = 40;
+const ROW_OVERHEAD_BYTES: u64 = 40;
 /// Entries per page. An entry takes 40 bytes in the version tree, 42 in the key index and 28 in the
 /// secondary index.
-const VERSIONS_PER_PAGE: u32 = (PAGE / 40) as u32;
-const KEYS_PER_PAGE: u32 = (PAGE / 42) as u32;
-const COLUMNS_PER_PAGE: u32 = (PAGE / 28) as u32;
+const VERSION_LEAF_CAPACITY: u32 = (PAGE_BYTES / 40) as u32;
+const KEY_LEAF_CAPACITY: u32 = (PAGE_BYTES / 42) as u32;
+const SECONDARY_LEAF_CAPACITY: u32 = (PAGE_BYTES / 28) as u32;
 
 /// Whether a command is new, or is replayed from before the boot with its pages already on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,43 +37,43 @@ pub(crate) enum ApplyMode {
 }
 
 /// Exclusive access to one file of the page memory.
-pub(crate) struct Pages<'a> {
-    pub(crate) region: &'a mut Region,
-    pub(crate) file: usize,
+pub(crate) struct PageAccessor<'a> {
+    pub(crate) cache: &'a mut PageCache,
+    pub(crate) file_index: usize,
     pub(crate) mode: ApplyMode,
     pub(crate) effects: &'a mut PageEffects,
 }
 
-impl Pages<'_> {
-    fn grow(&mut self) -> u32 {
+impl PageAccessor<'_> {
+    fn allocate_page(&mut self) -> u32 {
         match self.mode {
-            ApplyMode::New => self.region.grow(self.file, self.effects),
-            ApplyMode::Replay => self.region.add_existing(self.file),
+            ApplyMode::New => self.cache.allocate_page(self.file_index, self.effects),
+            ApplyMode::Replay => self.cache.add_on_disk_page(self.file_index),
         }
     }
 
-    fn change(&mut self, page: u32) {
+    fn mark_dirty(&mut self, page: u32) {
         if self.mode == ApplyMode::New {
-            self.region.change(self.file, page, self.effects);
+            self.cache.mark_dirty(self.file_index, page, self.effects);
         }
     }
 
-    fn access(&mut self, page: u32) {
+    fn touch_page(&mut self, page: u32) {
         if self.mode == ApplyMode::New {
-            self.region.access(self.file, page, self.effects);
+            self.cache.touch_page(self.file_index, page, self.effects);
         }
     }
 
     /// Adds a row's entry to a tree.
-    fn insert_entry(&mut self, tree: &mut Tree, key: u32, row: u64) {
-        let changed = tree.insert(key, || self.grow());
-        self.change(changed.leaf);
-        let contents = self.region.contents_mut(self.file);
+    fn insert_entry(&mut self, tree: &mut BTreeModel, key: u32, row: u64) {
+        let changed = tree.insert(key, || self.allocate_page());
+        self.mark_dirty(changed.leaf);
+        let contents = self.cache.contents_mut(self.file_index);
         let len = tree.entry_bytes();
         if contents.is_materialised() {
-            contents.add_entry(changed.leaf, len, key, row);
+            contents.append_index_entry(changed.leaf, len, key, row);
             if let Some(half) = changed.sibling {
-                contents.split(changed.leaf, half, len, |key| tree.leaf(key) == half);
+                contents.split_page(changed.leaf, half, len, |key| tree.leaf_page_for(key) == half);
             }
         }
     }
@@ -82,70 +82,70 @@ impl Pages<'_> {
 /// Pages that are filled sequentially.
 #[derive(Debug, Default)]
 struct HeapPages {
-    pages: Vec<u32>,
+    page_numbers: Vec<u32>,
     /// The index of the first entry on each page.
-    first_entries: Vec<u64>,
-    entries: u64,
+    first_entry_by_page: Vec<u64>,
+    entry_count: u64,
     /// The free bytes on the last page.
-    free_bytes: u64,
+    last_page_free_bytes: u64,
 }
 
 impl HeapPages {
-    fn add(&mut self, bytes: u64, pages: &mut Pages<'_>) {
-        match self.pages.last() {
-            Some(last) if self.free_bytes >= bytes => pages.change(*last),
+    fn allocate_entry(&mut self, bytes: u64, pages: &mut PageAccessor<'_>) {
+        match self.page_numbers.last() {
+            Some(last) if self.last_page_free_bytes >= bytes => pages.mark_dirty(*last),
             _ => {
-                self.pages.push(pages.grow());
-                self.first_entries.push(self.entries);
-                self.free_bytes = USABLE_BYTES as u64;
+                self.page_numbers.push(pages.allocate_page());
+                self.first_entry_by_page.push(self.entry_count);
+                self.last_page_free_bytes = USABLE_PAGE_BYTES as u64;
             }
         }
-        self.free_bytes = self.free_bytes.saturating_sub(bytes);
-        self.entries += 1;
+        self.last_page_free_bytes = self.last_page_free_bytes.saturating_sub(bytes);
+        self.entry_count += 1;
     }
 
     /// Returns the position in `pages` of the page that holds `entry`.
     fn page_index(&self, entry: u64) -> usize {
-        self.first_entries.partition_point(|first| *first <= entry) - 1
+        self.first_entry_by_page.partition_point(|first| *first <= entry) - 1
     }
 }
 
 /// The progress of building an index over existing rows.
 #[derive(Debug)]
-struct IndexBuild {
-    /// The next batch to index. `rows` holds the rest of the current batch in reverse order.
-    batch: usize,
-    rows: Vec<u64>,
-    /// The number of rows indexed so far, out of `total`.
-    done: u64,
-    total: u64,
+struct IndexBuildProgress {
+    /// The next batch to index. `batch_rows_left` holds the rest of the current batch in reverse order.
+    next_batch: usize,
+    batch_rows_left: Vec<u64>,
+    /// The number of rows indexed so far, out of `total_rows`.
+    indexed_rows: u64,
+    total_rows: u64,
 }
 
 /// The table of a partition.
 #[derive(Debug, Default)]
-pub(crate) struct Store {
+pub(crate) struct PartitionTable {
     batches: Vec<Rows>,
     /// The body of each batch.
-    bodies: Vec<Bytes>,
+    batch_bodies: Vec<Bytes>,
     /// The next row to put on a page, as (batch, position in the batch).
-    next: (usize, usize),
+    next_row_to_place: (usize, usize),
     /// Batches by their first row.
-    spans: BTreeMap<u64, usize>,
+    batch_by_first_row: BTreeMap<u64, usize>,
     /// The widest span of a batch.
-    widest: u64,
-    rows: u64,
+    widest_batch_span: u64,
+    row_count: u64,
     digest: u64,
-    table: HeapPages,
-    versions: Option<Tree>,
-    keys: Option<Tree>,
-    column: Option<Tree>,
-    building: Option<IndexBuild>,
+    heap: HeapPages,
+    version_tree: Option<BTreeModel>,
+    key_index: Option<BTreeModel>,
+    secondary_index: Option<BTreeModel>,
+    index_build: Option<IndexBuildProgress>,
 }
 
-impl Store {
+impl PartitionTable {
     /// How many rows there are.
-    pub(crate) fn rows(&self) -> u64 {
-        self.rows
+    pub(crate) fn row_count(&self) -> u64 {
+        self.row_count
     }
 
     /// A digest that is equal for tables with the same rows.
@@ -158,26 +158,29 @@ impl Store {
         &self.batches
     }
 
-    /// Adds rows and returns those that are new. The caller must then call `place` for each, in
+    /// Adds rows and returns those that are new. The caller must then call `place_row` for each, in
     /// order.
-    pub(crate) fn add(&mut self, batch: &Rows, body: &Bytes) -> Option<Rows> {
-        let new = self.without_known(batch)?;
-        self.bodies.push(batch.part(&new, body));
+    pub(crate) fn add_rows(&mut self, batch: &Rows, body: &Bytes) -> Option<Rows> {
+        let new = self.filter_new_rows(batch)?;
+        self.batch_bodies.push(batch.subset_body(&new, body));
         let first = *new.span().start();
         let last = *new.span().end();
         self.digest = new.iter().fold(self.digest, |d, row| d.wrapping_add(rows::digest(row)));
-        self.rows += u64::from(new.count());
-        self.widest = self.widest.max(last - first);
-        self.spans.insert(first, self.batches.len());
+        self.row_count += u64::from(new.count());
+        self.widest_batch_span = self.widest_batch_span.max(last - first);
+        self.batch_by_first_row.insert(first, self.batches.len());
         self.batches.push(new.clone());
         Some(new)
     }
 
     /// Returns the rows of `batch` that are not stored yet, or `None` if all are.
-    fn without_known(&self, batch: &Rows) -> Option<Rows> {
+    fn filter_new_rows(&self, batch: &Rows) -> Option<Rows> {
         let first = *batch.span().start();
         let last = *batch.span().end();
-        let near = self.spans.range(first.saturating_sub(self.widest)..=last).map(|(_, at)| *at);
+        let near = self
+            .batch_by_first_row
+            .range(first.saturating_sub(self.widest_batch_span)..=last)
+            .map(|(_, at)| *at);
         let overlapping = near.filter(|at| *self.batches[*at].span().end() >= first);
         let mut known: Vec<u64> = overlapping.flat_map(|at| self.batches[at].iter()).collect();
         if known.is_empty() {
@@ -192,152 +195,168 @@ impl Store {
 
     /// Prefetches the pages that `rows` will change. The trees exceed the CPU caches, so placing
     /// rows one by one would serialise the cache misses. These reads overlap them.
-    pub(crate) fn prefetch(&self, rows: &[u64], pages: &Pages<'_>) {
-        let per_tree = |tree: &Option<Tree>, key: fn(u64) -> u32| {
+    pub(crate) fn prefetch(&self, rows: &[u64], pages: &PageAccessor<'_>) {
+        let per_tree = |tree: &Option<BTreeModel>, key: fn(u64) -> u32| {
             let Some(tree) = tree else { return };
-            let dirty = |row: &&u64| pages.region.is_dirty(pages.file, tree.leaf(key(**row)));
+            let dirty =
+                |row: &&u64| pages.cache.is_dirty(pages.file_index, tree.leaf_page_for(key(**row)));
             black_box(rows.iter().filter(dirty).count());
         };
-        per_tree(&self.versions, rows::version);
-        per_tree(&self.keys, rows::key_hash);
-        per_tree(&self.column, rows::column);
+        per_tree(&self.version_tree, rows::version_key);
+        per_tree(&self.key_index, rows::key_hash);
+        per_tree(&self.secondary_index, rows::indexed_value);
     }
 
     /// Updates the table and index pages for a row that was added.
-    pub(crate) fn place(&mut self, row: u64, pages: &mut Pages<'_>) {
-        self.put(pages);
-        let versions =
-            self.versions.get_or_insert_with(|| Tree::new(VERSIONS_PER_PAGE, pages.grow()));
-        pages.insert_entry(versions, rows::version(row), row);
-        let keys = self.keys.get_or_insert_with(|| Tree::new(KEYS_PER_PAGE, pages.grow()));
+    pub(crate) fn place_row(&mut self, row: u64, pages: &mut PageAccessor<'_>) {
+        self.append_row_to_heap(pages);
+        let versions = self
+            .version_tree
+            .get_or_insert_with(|| BTreeModel::new(VERSION_LEAF_CAPACITY, pages.allocate_page()));
+        pages.insert_entry(versions, rows::version_key(row), row);
+        let keys = self
+            .key_index
+            .get_or_insert_with(|| BTreeModel::new(KEY_LEAF_CAPACITY, pages.allocate_page()));
         pages.insert_entry(keys, rows::key_hash(row), row);
-        if let Some(column) = &mut self.column {
-            pages.insert_entry(column, rows::column(row), row);
+        if let Some(column) = &mut self.secondary_index {
+            pages.insert_entry(column, rows::indexed_value(row), row);
         }
     }
 
     /// Allocates space for the next row on the table's last page, and copies it there if it is
     /// materialised.
-    fn put(&mut self, pages: &mut Pages<'_>) {
-        let (batch, at) = self.next;
-        let Some((rows, body)) = self.batches.get(batch).zip(self.bodies.get(batch)) else {
+    fn append_row_to_heap(&mut self, pages: &mut PageAccessor<'_>) {
+        let (batch, at) = self.next_row_to_place;
+        let Some((rows, body)) = self.batches.get(batch).zip(self.batch_bodies.get(batch)) else {
             // Only reached with an injected bug: the row has already been placed.
-            return self.table.add(ROW_BYTES + ROW_OVERHEAD, pages);
+            return self.heap.allocate_entry(ROW_BYTES + ROW_OVERHEAD_BYTES, pages);
         };
         let count = rows.count() as usize;
-        let len = row_bytes(rows, body);
-        self.table.add(len as u64 + ROW_OVERHEAD, pages);
-        if !rows::is_derived(body) {
-            let last = *self.table.pages.last().expect("the row has its page");
-            pages.region.contents_mut(pages.file).put(last, &body[at * len..(at + 1) * len]);
+        let len = bytes_per_row(rows, body);
+        self.heap.allocate_entry(len as u64 + ROW_OVERHEAD_BYTES, pages);
+        if !rows::is_placeholder(body) {
+            let last = *self.heap.page_numbers.last().expect("the row has its page");
+            pages
+                .cache
+                .contents_mut(pages.file_index)
+                .append(last, &body[at * len..(at + 1) * len]);
         }
-        self.next = if at + 1 == count { (batch + 1, 0) } else { (batch, at + 1) };
+        self.next_row_to_place = if at + 1 == count { (batch + 1, 0) } else { (batch, at + 1) };
     }
 
-    /// Creates the secondary index. New rows are indexed on insert, and existing rows by `build`.
-    pub(crate) fn create_index(&mut self, pages: &mut Pages<'_>) {
-        if self.column.is_none() {
-            self.column = Some(Tree::new(COLUMNS_PER_PAGE, pages.grow()));
-            let building =
-                IndexBuild { batch: 0, rows: Vec::new(), done: 0, total: self.table.entries };
-            self.building = Some(building).filter(|b| b.total > 0);
+    /// Creates the secondary index. New rows are indexed on insert, and existing rows by `index_next_rows`.
+    pub(crate) fn create_index(&mut self, pages: &mut PageAccessor<'_>) {
+        if self.secondary_index.is_none() {
+            self.secondary_index =
+                Some(BTreeModel::new(SECONDARY_LEAF_CAPACITY, pages.allocate_page()));
+            let building = IndexBuildProgress {
+                next_batch: 0,
+                batch_rows_left: Vec::new(),
+                indexed_rows: 0,
+                total_rows: self.heap.entry_count,
+            };
+            self.index_build = Some(building).filter(|b| b.total_rows > 0);
         }
     }
 
     /// Whether the secondary index exists.
-    pub(crate) fn is_indexed(&self) -> bool {
-        self.column.is_some()
+    pub(crate) fn has_secondary_index(&self) -> bool {
+        self.secondary_index.is_some()
     }
 
-    /// The number of rows that `build` has yet to index.
+    /// The number of rows that `index_next_rows` has yet to index.
     #[cfg(test)]
-    pub(crate) fn unindexed(&self) -> u64 {
-        self.building.as_ref().map_or(0, |building| building.total - building.done)
+    pub(crate) fn unindexed_rows(&self) -> u64 {
+        self.index_build.as_ref().map_or(0, |building| building.total_rows - building.indexed_rows)
     }
 
     /// Adds the next `rows` existing rows to the secondary index.
-    pub(crate) fn build(&mut self, rows: u64, pages: &mut Pages<'_>) {
-        let (Some(building), Some(column)) = (&mut self.building, &mut self.column) else { return };
-        for _ in 0..rows.min(building.total - building.done) {
-            if building.rows.is_empty() {
-                building.rows.extend(self.batches[building.batch].iter());
-                building.rows.reverse();
-                building.batch += 1;
+    pub(crate) fn index_next_rows(&mut self, rows: u64, pages: &mut PageAccessor<'_>) {
+        let (Some(building), Some(column)) = (&mut self.index_build, &mut self.secondary_index)
+        else {
+            return;
+        };
+        for _ in 0..rows.min(building.total_rows - building.indexed_rows) {
+            if building.batch_rows_left.is_empty() {
+                building.batch_rows_left.extend(self.batches[building.next_batch].iter());
+                building.batch_rows_left.reverse();
+                building.next_batch += 1;
             }
-            let row = building.rows.pop().expect("no batch is empty");
-            pages.access(self.table.pages[self.table.page_index(building.done)]);
-            pages.insert_entry(column, rows::column(row), row);
-            building.done += 1;
+            let row = building.batch_rows_left.pop().expect("no batch is empty");
+            pages.touch_page(self.heap.page_numbers[self.heap.page_index(building.indexed_rows)]);
+            pages.insert_entry(column, rows::indexed_value(row), row);
+            building.indexed_rows += 1;
         }
-        if building.done == building.total {
-            self.building = None;
+        if building.indexed_rows == building.total_rows {
+            self.index_build = None;
         }
     }
 
     /// Counts the rows and index entries that are not on their expected pages. Returns 0 unless
     /// pages are materialised.
-    fn misplaced(&self, contents: &PageContents) -> u64 {
+    fn count_misplaced(&self, contents: &PageContents) -> u64 {
         if !contents.is_materialised() {
             return 0;
         }
-        let rows = || self.batches.iter().flat_map(Rows::iter).take(self.table.entries as usize);
-        let per_tree = |tree: Option<&Tree>, key: fn(u64) -> u32| {
+        let rows = || self.batches.iter().flat_map(Rows::iter).take(self.heap.entry_count as usize);
+        let per_tree = |tree: Option<&BTreeModel>, key: fn(u64) -> u32| {
             let Some(tree) = tree else { return 0 };
-            let entry = |row| (tree.leaf(key(row)), key(row), row);
+            let entry = |row| (tree.leaf_page_for(key(row)), key(row), row);
             let expected: BTreeSet<(u32, u32, u64)> = rows().map(entry).collect();
-            contents.misplaced(tree.pages(), tree.entry_bytes(), &expected)
+            contents.count_misplaced(tree.leaf_pages(), tree.entry_bytes(), &expected)
         };
-        let column = self.column.as_ref().filter(|_| self.building.is_none());
-        self.misplaced_rows(contents)
-            + per_tree(self.versions.as_ref(), rows::version)
-            + per_tree(self.keys.as_ref(), rows::key_hash)
-            + per_tree(column, rows::column)
+        let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
+        self.count_misplaced_rows(contents)
+            + per_tree(self.version_tree.as_ref(), rows::version_key)
+            + per_tree(self.key_index.as_ref(), rows::key_hash)
+            + per_tree(column, rows::indexed_value)
     }
 
     /// Counts the rows whose bytes are not at the expected offset of their page.
-    fn misplaced_rows(&self, contents: &PageContents) -> u64 {
-        let batches = self.batches.iter().zip(&self.bodies);
+    fn count_misplaced_rows(&self, contents: &PageContents) -> u64 {
+        let batches = self.batches.iter().zip(&self.batch_bodies);
         let rows = batches.flat_map(|(rows, body)| {
-            let len = row_bytes(rows, body);
+            let len = bytes_per_row(rows, body);
             rows.iter().map(move |row| (row, len))
         });
         let mut misplaced = 0;
         let mut page = 0;
         let mut from = 0;
-        for (entry, (row, len)) in (0..self.table.entries).zip(rows) {
-            if self.table.first_entries.get(page + 1) == Some(&entry) {
+        for (entry, (row, len)) in (0..self.heap.entry_count).zip(rows) {
+            if self.heap.first_entry_by_page.get(page + 1) == Some(&entry) {
                 (page, from) = (page + 1, 0);
             }
-            let stored = contents.slice(self.table.pages[page], from, len);
-            misplaced += u64::from(stored != Some(&rows::written_in(row, len as u64)[..]));
+            let stored = contents.slice(self.heap.page_numbers[page], from, len);
+            misplaced += u64::from(stored != Some(&rows::materialise_sized(row, len as u64)[..]));
             from += len;
         }
         misplaced
     }
 
     /// Counts missing or extra entries in all indices, plus corrupt rows.
-    pub(crate) fn mismatches(&self, contents: &PageContents) -> u64 {
-        let bodies = self.batches.iter().zip(&self.bodies);
+    pub(crate) fn count_mismatches(&self, contents: &PageContents) -> u64 {
+        let bodies = self.batches.iter().zip(&self.batch_bodies);
         let corrupt: u64 = bodies.map(|(rows, body)| rows.count_corrupt(body)).sum();
         // Rows that were added but not yet placed have no entries.
-        let placed = self.table.entries as usize;
+        let placed = self.heap.entry_count as usize;
         let rows = || self.batches.iter().flat_map(Rows::iter).take(placed);
-        let keys = self.keys.as_ref();
-        let versions = self.versions.as_ref();
-        let keys = keys.map_or(0, |keys| keys.mismatches(rows().map(rows::key_hash)));
-        let versions = versions.map_or(0, |all| all.mismatches(rows().map(rows::version)));
+        let keys = self.key_index.as_ref();
+        let versions = self.version_tree.as_ref();
+        let keys = keys.map_or(0, |keys| keys.count_mismatches(rows().map(rows::key_hash)));
+        let versions =
+            versions.map_or(0, |all| all.count_mismatches(rows().map(rows::version_key)));
         // An index that is still being built cannot be verified.
-        let column = self.column.as_ref().filter(|_| self.building.is_none());
+        let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
         corrupt
-            + self.misplaced(contents)
+            + self.count_misplaced(contents)
             + keys
             + versions
-            + column.map_or(0, |column| column.mismatches(rows().map(rows::column)))
+            + column.map_or(0, |column| column.count_mismatches(rows().map(rows::indexed_value)))
     }
 }
 
 /// Returns the size of each row in a batch.
-fn row_bytes(rows: &Rows, body: &Bytes) -> usize {
+fn bytes_per_row(rows: &Rows, body: &Bytes) -> usize {
     body.len() / rows.count() as usize
 }
 
@@ -347,7 +366,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    fn batch(rows: impl IntoIterator<Item = u64>) -> Rows {
+    fn batch_of(rows: impl IntoIterator<Item = u64>) -> Rows {
         let mut builder = RowsBuilder::default();
         rows.into_iter().for_each(|row| builder.push(row));
         builder.take().expect("the batch is not empty")
@@ -355,33 +374,39 @@ mod tests {
 
     /// Runs `job` on the pages and returns its effects on the page memory.
     fn with_pages(
-        region: &mut Region,
+        cache: &mut PageCache,
         mode: ApplyMode,
-        job: impl FnOnce(&mut Pages<'_>),
+        job: impl FnOnce(&mut PageAccessor<'_>),
     ) -> PageEffects {
         let mut effects = PageEffects::default();
-        job(&mut Pages { region, file: 0, mode, effects: &mut effects });
+        job(&mut PageAccessor { cache, file_index: 0, mode, effects: &mut effects });
         effects
     }
 
     /// Adds rows.
-    fn load(store: &mut Store, region: &mut Region, mode: ApplyMode, rows: Rows) -> PageEffects {
-        let new = store.add(&rows, &rows.written());
+    fn add_and_place_rows(
+        store: &mut PartitionTable,
+        region: &mut PageCache,
+        mode: ApplyMode,
+        rows: Rows,
+    ) -> PageEffects {
+        let new = store.add_rows(&rows, &rows.materialise());
         let new = new.iter().flat_map(Rows::iter);
-        with_pages(region, mode, |pages| new.for_each(|row| store.place(row, pages)))
+        with_pages(region, mode, |pages| new.for_each(|row| store.place_row(row, pages)))
     }
 
     #[test]
     fn secondary_index_dirties_all_its_leaves() {
         let dirtied = |indexed: bool| {
-            let mut store = Store::default();
-            let mut region = Region::new(100_000, 1);
+            let mut store = PartitionTable::default();
+            let mut region = PageCache::new(100_000, 1);
             if indexed {
                 with_pages(&mut region, ApplyMode::New, |pages| store.create_index(pages));
             }
-            load(&mut store, &mut region, ApplyMode::New, batch(0..160_000));
+            add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of(0..160_000));
             region.begin_checkpoint();
-            load(&mut store, &mut region, ApplyMode::New, batch(160_000..170_000)).dirtied
+            add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of(160_000..170_000))
+                .pages_dirtied
         };
         // Expect 715 table pages, plus all 512 leaves of both the version and the key tree. Random
         // keys fill all leaves at about the same rate, and these are 80% full, as are the secondary
@@ -394,48 +419,54 @@ mod tests {
 
     #[test]
     fn index_built_later_has_the_same_entries() {
-        let mut store = Store::default();
-        let mut region = Region::new(10_000, 1);
-        load(&mut store, &mut region, ApplyMode::New, batch((0..9_000).step_by(3)));
+        let mut store = PartitionTable::default();
+        let mut region = PageCache::new(10_000, 1);
+        add_and_place_rows(
+            &mut store,
+            &mut region,
+            ApplyMode::New,
+            batch_of((0..9_000).step_by(3)),
+        );
         with_pages(&mut region, ApplyMode::New, |pages| {
             store.create_index(pages);
-            store.build(2_000, pages);
+            store.index_next_rows(2_000, pages);
         });
-        assert_eq!(store.unindexed(), 1_000);
-        load(&mut store, &mut region, ApplyMode::New, batch([1, 4, 10_000]));
-        with_pages(&mut region, ApplyMode::New, |pages| store.build(2_000, pages));
-        assert_eq!((store.unindexed(), store.mismatches(region.contents(0))), (0, 0));
-        assert_eq!(store.column.as_ref().map(Tree::entries), Some(3_003));
+        assert_eq!(store.unindexed_rows(), 1_000);
+        add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of([1, 4, 10_000]));
+        with_pages(&mut region, ApplyMode::New, |pages| store.index_next_rows(2_000, pages));
+        assert_eq!((store.unindexed_rows(), store.count_mismatches(region.contents(0))), (0, 0));
+        assert_eq!(store.secondary_index.as_ref().map(BTreeModel::entry_count), Some(3_003));
     }
 
     #[test]
     fn pages_from_before_the_boot_are_neither_dirty_nor_loaded() {
-        let mut store = Store::default();
-        let mut region = Region::new(10_000, 1);
-        load(&mut store, &mut region, ApplyMode::Replay, batch(0..10_000));
-        assert_eq!(region.dirty(), 0);
-        let effects = load(&mut store, &mut region, ApplyMode::New, batch([20_000]));
-        assert_eq!((effects.read, effects.dirtied), (3, 3));
+        let mut store = PartitionTable::default();
+        let mut region = PageCache::new(10_000, 1);
+        add_and_place_rows(&mut store, &mut region, ApplyMode::Replay, batch_of(0..10_000));
+        assert_eq!(region.dirty_count(), 0);
+        let effects =
+            add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of([20_000]));
+        assert_eq!((effects.pages_to_read, effects.pages_dirtied), (3, 3));
     }
 
     /// Hundreds of small rows share a page, a large row fills one alone, and every size reads back
     /// intact.
     #[test]
     fn rows_of_any_size_fill_pages() {
-        let mut store = Store::default();
-        let mut region = Region::new(10_000, 1);
+        let mut store = PartitionTable::default();
+        let mut region = PageCache::new(10_000, 1);
         let mut before = 0;
         for (first, size, expected) in [(0, 1_100, 8), (1_000, 64, 1), (2_000, 16_000, 100)] {
-            let rows = batch(first..first + 100);
-            let new = store.add(&rows, &rows.written_in(size)).expect("new rows");
+            let rows = batch_of(first..first + 100);
+            let new = store.add_rows(&rows, &rows.materialise_sized(size)).expect("new rows");
             with_pages(&mut region, ApplyMode::New, |pages| {
-                new.iter().for_each(|row| store.place(row, pages))
+                new.iter().for_each(|row| store.place_row(row, pages))
             });
-            let grown = store.table.pages.len() - before;
+            let grown = store.heap.page_numbers.len() - before;
             assert!((expected - 1..=expected).contains(&grown), "{grown} pages for {size} bytes");
-            before = store.table.pages.len();
+            before = store.heap.page_numbers.len();
         }
-        assert_eq!(store.mismatches(region.contents(0)), 0);
+        assert_eq!(store.count_mismatches(region.contents(0)), 0);
     }
 
     proptest! {
@@ -444,21 +475,21 @@ mod tests {
         fn a_row_is_added_once(
             batches in prop::collection::vec(prop::collection::btree_set(0u64..300, 1..30), 1..20),
         ) {
-            let mut store = Store::default();
-            let mut region = Region::new(10_000, 1);
+            let mut store = PartitionTable::default();
+            let mut region = PageCache::new(10_000, 1);
             let mut all = BTreeSet::new();
             for rows in batches {
                 all.extend(rows.iter().copied());
-                load(&mut store, &mut region, ApplyMode::New, batch(rows));
-                prop_assert_eq!(store.rows(), all.len() as u64);
+                add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of(rows));
+                prop_assert_eq!(store.row_count(), all.len() as u64);
             }
             let stored: Vec<u64> = store.batches().iter().flat_map(Rows::iter).collect();
             prop_assert_eq!(stored.len(), all.len());
             prop_assert_eq!(stored.into_iter().collect::<BTreeSet<_>>(), all);
-            prop_assert_eq!(store.mismatches(region.contents(0)), 0);
+            prop_assert_eq!(store.count_mismatches(region.contents(0)), 0);
             // Add a spurious entry to the first page after the table's.
-            region.contents_mut(0).add_entry(1, 40, 7, 7);
-            prop_assert_eq!(store.mismatches(region.contents(0)), 1);
+            region.contents_mut(0).append_index_entry(1, 40, 7, 7);
+            prop_assert_eq!(store.count_mismatches(region.contents(0)), 1);
         }
     }
 }

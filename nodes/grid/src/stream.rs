@@ -5,7 +5,7 @@
 host::events! {
     /// An event emitted by a client that loads the table.
     #[derive(Copy)]
-    pub enum StreamEvent: "stream" {
+    pub enum LoadClientEvent: "stream" {
         /// The client started streaming rows.
         Began = "stream_begun" {
             /// The size of a row in bytes.
@@ -70,3 +70,7 @@ host::events! {
         } => Detail, "partition {partition} could not be read";
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::LoadClientEvent as StreamEvent;

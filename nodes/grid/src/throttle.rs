@@ -19,19 +19,19 @@ use host::Mono;
 use crate::config::Throttling;
 
 /// The fraction of dirty pages at which writers block, in thousandths. A checkpoint starts at
-/// `SOFT_LIMIT`.
-pub(crate) const HARD_LIMIT: u64 = 900;
-pub(crate) const SOFT_LIMIT: u64 = 750;
+/// `DIRTY_SOFT_LIMIT_PERMILLE`.
+pub(crate) const DIRTY_HARD_LIMIT_PERMILLE: u64 = 900;
+pub(crate) const DIRTY_SOFT_LIMIT_PERMILLE: u64 = 750;
 /// The window over which rates are measured.
-const WINDOW: Duration = Duration::from_millis(250);
+const RATE_WINDOW: Duration = Duration::from_millis(250);
 /// The fraction of a page's progress that writing accounts for (the rest is fsync), until a
 /// checkpoint has measured it.
 const DEFAULT_WRITE_WEIGHT: f64 = 5.0 / 6.0;
-/// The initial park time when the checkpoint buffer is nearly full. It grows by `GROWTH` per page.
-const BACKOFF_NS: f64 = 4_000.0;
-const GROWTH: f64 = 1.05;
+/// The initial park time when the checkpoint buffer is nearly full. It grows by `BACKOFF_FACTOR` per page.
+const INITIAL_BACKOFF_NS: f64 = 4_000.0;
+const BACKOFF_FACTOR: f64 = 1.05;
 /// The maximum park time per page, in nanoseconds.
-const PARK_MAX: f64 = 1e9;
+const PARK_NS_MAX: f64 = 1e9;
 
 /// Returns whether the checkpoint buffer is so full that its pages must be written first.
 pub(crate) fn is_buffer_nearly_full(buffered: u32, buffer: u32) -> bool {
@@ -40,78 +40,88 @@ pub(crate) fn is_buffer_nearly_full(buffered: u32, buffer: u32) -> bool {
 
 /// The progress of the running checkpoint.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Progress {
-    pub(crate) began: Mono,
-    pub(crate) pages: u32,
-    pub(crate) written: u32,
-    pub(crate) synced: u32,
+pub(crate) struct CheckpointProgress {
+    pub(crate) started_at: Mono,
+    pub(crate) total_pages: u32,
+    pub(crate) written_pages: u32,
+    pub(crate) synced_pages: u32,
     /// The allowed fraction of dirty pages at the checkpoint's start.
-    floor: f64,
+    initial_dirty_allowance: f64,
     /// The fraction of a page's progress that counts once it is written but not yet fsynced.
     write_weight: f64,
 }
 
-impl Progress {
+impl CheckpointProgress {
     /// Starts tracking a checkpoint of `pages` pages. `ratio` is the fraction of memory that was
     /// dirty.
-    pub(crate) fn new(began: Mono, pages: u32, ratio: f64) -> Progress {
-        let floor = ratio.max(0.5);
+    pub(crate) fn new(started_at: Mono, pages: u32, ratio: f64) -> CheckpointProgress {
+        let initial_dirty_allowance = ratio.max(0.5);
         let write_weight = DEFAULT_WRITE_WEIGHT;
-        Progress { began, pages, written: 0, synced: 0, floor, write_weight }
+        CheckpointProgress {
+            started_at,
+            total_pages: pages,
+            written_pages: 0,
+            synced_pages: 0,
+            initial_dirty_allowance,
+            write_weight,
+        }
     }
 
-    fn done(&self) -> f64 {
-        f64::from(self.written) * self.write_weight
-            + f64::from(self.synced) * (1.0 - self.write_weight)
+    fn weighted_pages_done(&self) -> f64 {
+        f64::from(self.written_pages) * self.write_weight
+            + f64::from(self.synced_pages) * (1.0 - self.write_weight)
     }
 }
 
 /// The page memory's usage, as input to the throttle.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryUsage {
-    pub(crate) dirty: u32,
-    pub(crate) capacity: u32,
-    pub(crate) buffered: u32,
-    pub(crate) buffer_capacity: u32,
+    pub(crate) dirty_pages: u32,
+    pub(crate) capacity_pages: u32,
+    pub(crate) copied_pages: u32,
+    pub(crate) checkpoint_buffer_pages: u32,
     /// The number of concurrent writers.
-    pub(crate) writers: u32,
+    pub(crate) writer_count: u32,
 }
 
 /// The throttling policy and its measurements.
 #[derive(Debug)]
-pub(crate) struct Throttle {
+pub(crate) struct WriteThrottle {
     policy: Throttling,
     window_start: Mono,
-    count: u32,
+    dirtied_in_window: u32,
     /// Pages dirtied per second.
-    speed: f64,
+    dirtied_per_sec: f64,
     /// The number of consecutive pages dirtied while the checkpoint buffer was nearly full.
-    backed_off: u32,
+    backoff_pages: u32,
     /// The fraction of the last checkpoint's time spent writing rather than fsyncing.
     write_weight: f64,
     /// The last checkpoint's rate in pages per second, or 0 before the first.
-    checkpoint_rate: f64,
+    checkpoint_pages_per_sec: f64,
 }
 
-impl Throttle {
-    pub(crate) fn new(rule: Throttling) -> Throttle {
+impl WriteThrottle {
+    pub(crate) fn new(rule: Throttling) -> WriteThrottle {
         let window = Mono(0);
         let write_weight = DEFAULT_WRITE_WEIGHT;
-        Throttle {
+        WriteThrottle {
             policy: rule,
             window_start: window,
-            count: 0,
-            speed: 0.0,
-            backed_off: 0,
+            dirtied_in_window: 0,
+            dirtied_per_sec: 0.0,
+            backoff_pages: 0,
             write_weight,
-            checkpoint_rate: 0.0,
+            checkpoint_pages_per_sec: 0.0,
         }
     }
 
     /// Returns the initial progress of a checkpoint of `pages` pages. `ratio` is the fraction of
     /// memory that was dirty.
-    pub(crate) fn begin_checkpoint(&self, now: Mono, pages: u32, ratio: f64) -> Progress {
-        Progress { write_weight: self.write_weight, ..Progress::new(now, pages, ratio) }
+    pub(crate) fn begin_checkpoint(&self, now: Mono, pages: u32, ratio: f64) -> CheckpointProgress {
+        CheckpointProgress {
+            write_weight: self.write_weight,
+            ..CheckpointProgress::new(now, pages, ratio)
+        }
     }
 
     /// Records a finished checkpoint's page count, write time and fsync time.
@@ -120,65 +130,71 @@ impl Throttle {
         let syncing = syncing.as_secs_f64();
         if writing + syncing > 0.0 && pages > 0 {
             self.write_weight = writing / (writing + syncing);
-            self.checkpoint_rate = f64::from(pages) / (writing + syncing);
+            self.checkpoint_pages_per_sec = f64::from(pages) / (writing + syncing);
         }
     }
 
     /// Records that `pages` pages became dirty.
     fn record_dirtied(&mut self, now: Mono, pages: u32) {
         let elapsed = now.since(self.window_start);
-        if elapsed >= WINDOW {
-            self.speed = f64::from(self.count) / elapsed.as_secs_f64();
-            (self.window_start, self.count) = (now, 0);
+        if elapsed >= RATE_WINDOW {
+            self.dirtied_per_sec = f64::from(self.dirtied_in_window) / elapsed.as_secs_f64();
+            (self.window_start, self.dirtied_in_window) = (now, 0);
         }
-        self.count += pages;
+        self.dirtied_in_window += pages;
     }
 
     /// Returns how long a writer must park after dirtying `pages` pages.
-    pub(crate) fn park(
+    pub(crate) fn park_duration(
         &mut self,
         now: Mono,
         pages: u32,
         state: MemoryUsage,
-        running: Option<&Progress>,
+        running: Option<&CheckpointProgress>,
     ) -> Duration {
         self.record_dirtied(now, pages);
         let Some(running) = running else {
-            self.backed_off = 0;
+            self.backoff_pages = 0;
             return Duration::ZERO;
         };
-        let ns = match is_buffer_nearly_full(state.buffered, state.buffer_capacity) {
+        let ns = match is_buffer_nearly_full(state.copied_pages, state.checkpoint_buffer_pages) {
             true => {
-                self.backed_off += pages;
-                BACKOFF_NS * GROWTH.powi(self.backed_off.min(500) as i32)
+                self.backoff_pages += pages;
+                INITIAL_BACKOFF_NS * BACKOFF_FACTOR.powi(self.backoff_pages.min(500) as i32)
             }
             false => {
-                self.backed_off = 0;
-                if self.policy == Throttling::Off { 0.0 } else { self.page_ns(now, state, running) }
+                self.backoff_pages = 0;
+                if self.policy == Throttling::Off {
+                    0.0
+                } else {
+                    self.park_ns_per_page(now, state, running)
+                }
             }
         };
-        Duration::from_nanos((ns.min(PARK_MAX) * f64::from(pages)) as u64)
+        Duration::from_nanos((ns.min(PARK_NS_MAX) * f64::from(pages)) as u64)
     }
 
     /// Returns the park time per page due to the fraction of dirty pages.
-    fn page_ns(&self, now: Mono, state: MemoryUsage, running: &Progress) -> f64 {
-        let capacity = f64::from(state.capacity);
-        let dirty = f64::from(state.dirty) / capacity;
-        let hard = HARD_LIMIT as f64 / 1e3;
-        let progress = running.done() / f64::from(running.pages.max(1));
-        let allowed = (progress * (1.0 - running.floor) + running.floor) * hard;
+    fn park_ns_per_page(&self, now: Mono, state: MemoryUsage, running: &CheckpointProgress) -> f64 {
+        let capacity = f64::from(state.capacity_pages);
+        let dirty = f64::from(state.dirty_pages) / capacity;
+        let hard = DIRTY_HARD_LIMIT_PERMILLE as f64 / 1e3;
+        let progress = running.weighted_pages_done() / f64::from(running.total_pages.max(1));
+        let allowed = (progress * (1.0 - running.initial_dirty_allowance)
+            + running.initial_dirty_allowance)
+            * hard;
         if dirty <= allowed {
             return 0.0;
         }
         if self.policy == Throttling::Ratio {
-            return BACKOFF_NS * GROWTH.powf((dirty - allowed) * 1e3);
+            return INITIAL_BACKOFF_NS * BACKOFF_FACTOR.powf((dirty - allowed) * 1e3);
         }
-        let elapsed = now.since(running.began).as_secs_f64().max(1e-3);
-        let left = (f64::from(running.pages) - running.done()).max(1.0);
-        let pace = if self.checkpoint_rate > 0.0 {
-            self.checkpoint_rate
+        let elapsed = now.since(running.started_at).as_secs_f64().max(1e-3);
+        let left = (f64::from(running.total_pages) - running.weighted_pages_done()).max(1.0);
+        let pace = if self.checkpoint_pages_per_sec > 0.0 {
+            self.checkpoint_pages_per_sec
         } else {
-            running.done() / elapsed
+            running.weighted_pages_done() / elapsed
         };
         if pace == 0.0 {
             return 0.0;
@@ -187,10 +203,10 @@ impl Throttle {
         let target = ((hard - dirty).max(0.0) * capacity / ends_in).max(1.0);
         let near_limit = dirty + 0.05 > hard;
         let (threshold, factor) = if near_limit { (target * 0.8, 3.0) } else { (target, 1.0) };
-        if self.speed <= threshold {
+        if self.dirtied_per_sec <= threshold {
             return 0.0;
         }
-        factor * 1e9 * f64::from(state.writers) / target
+        factor * 1e9 * f64::from(state.writer_count) / target
     }
 }
 
@@ -198,17 +214,23 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    const MS: u64 = 1_000_000;
+    const MILLISECOND_NS: u64 = 1_000_000;
 
-    fn state(dirty: u32) -> MemoryUsage {
-        MemoryUsage { dirty, capacity: 1_000, buffered: 0, buffer_capacity: 300, writers: 4 }
+    fn usage_with_dirty(dirty_pages: u32) -> MemoryUsage {
+        MemoryUsage {
+            dirty_pages,
+            capacity_pages: 1_000,
+            copied_pages: 0,
+            checkpoint_buffer_pages: 300,
+            writer_count: 4,
+        }
     }
 
     /// Returns a throttle that has measured `speed` dirtied pages per second.
-    fn throttle_at_speed(rule: Throttling, speed: u32) -> Throttle {
-        let mut throttle = Throttle::new(rule);
+    fn throttle_at_speed(rule: Throttling, speed: u32) -> WriteThrottle {
+        let mut throttle = WriteThrottle::new(rule);
         for quarter in 0..4 {
-            throttle.record_dirtied(Mono(250 * MS * quarter), speed / 4);
+            throttle.record_dirtied(Mono(250 * MILLISECOND_NS * quarter), speed / 4);
         }
         throttle
     }
@@ -216,14 +238,20 @@ mod tests {
     #[test]
     fn no_throttling_without_a_checkpoint_or_below_the_threshold() {
         let mut throttle = throttle_at_speed(Throttling::Speed, 1_000);
-        let now = Mono(1_000 * MS);
-        assert_eq!(throttle.park(now, 10, state(890), None), Duration::ZERO);
-        let running = Progress { written: 100, ..Progress::new(Mono(0), 700, 0.7) };
-        assert_eq!(throttle.park(now, 10, state(600), Some(&running)), Duration::ZERO);
-        assert!(throttle.park(now, 10, state(700), Some(&running)) > Duration::ZERO);
+        let now = Mono(1_000 * MILLISECOND_NS);
+        assert_eq!(throttle.park_duration(now, 10, usage_with_dirty(890), None), Duration::ZERO);
+        let running =
+            CheckpointProgress { written_pages: 100, ..CheckpointProgress::new(Mono(0), 700, 0.7) };
+        assert_eq!(
+            throttle.park_duration(now, 10, usage_with_dirty(600), Some(&running)),
+            Duration::ZERO
+        );
+        assert!(
+            throttle.park_duration(now, 10, usage_with_dirty(700), Some(&running)) > Duration::ZERO
+        );
         assert_eq!(
             throttle_at_speed(Throttling::Off, 9_999)
-                .park(now, 9, state(890), Some(&running))
+                .park_duration(now, 9, usage_with_dirty(890), Some(&running))
                 .as_nanos(),
             0
         );
@@ -233,36 +261,62 @@ mod tests {
     fn fast_writers_are_throttled_so_the_checkpoint_finishes_first() {
         // 83 of 750 pages are done after 1 s, so the rest takes 8 s. Another 100 pages may become
         // dirty.
-        let running = Progress { written: 100, ..Progress::new(Mono(0), 750, 0.75) };
+        let running = CheckpointProgress {
+            written_pages: 100,
+            ..CheckpointProgress::new(Mono(0), 750, 0.75)
+        };
         let mut throttle = throttle_at_speed(Throttling::Speed, 1_000);
-        let waits = throttle.park(Mono(1_000 * MS), 1, state(800), Some(&running));
+        let waits = throttle.park_duration(
+            Mono(1_000 * MILLISECOND_NS),
+            1,
+            usage_with_dirty(800),
+            Some(&running),
+        );
         // Four writers at one page per 320 ms each make about 12 pages per second.
         assert!((300..340).contains(&waits.as_millis()), "{waits:?}");
         let mut slow = throttle_at_speed(Throttling::Speed, 8);
-        assert_eq!(slow.park(Mono(1_000 * MS), 1, state(800), Some(&running)), Duration::ZERO);
+        assert_eq!(
+            slow.park_duration(
+                Mono(1_000 * MILLISECOND_NS),
+                1,
+                usage_with_dirty(800),
+                Some(&running)
+            ),
+            Duration::ZERO
+        );
     }
 
     #[test]
     fn writes_count_as_little_progress_when_fsync_dominates() {
         let mut throttle = throttle_at_speed(Throttling::Speed, 1_000);
-        let now = Mono(1_000 * MS);
-        let begins = |throttle: &Throttle| throttle.begin_checkpoint(Mono(0), 750, 0.75);
+        let now = Mono(1_000 * MILLISECOND_NS);
+        let begins = |throttle: &WriteThrottle| throttle.begin_checkpoint(Mono(0), 750, 0.75);
         // After 1 s all pages are written but none is fsynced.
-        let running = Progress { written: 750, ..begins(&throttle) };
-        assert_eq!(throttle.park(now, 1, state(800), Some(&running)), Duration::ZERO);
+        let running = CheckpointProgress { written_pages: 750, ..begins(&throttle) };
+        assert_eq!(
+            throttle.park_duration(now, 1, usage_with_dirty(800), Some(&running)),
+            Duration::ZERO
+        );
         throttle.record_checkpoint(750, Duration::from_secs(1), Duration::from_secs(49));
-        let running = Progress { written: 750, ..begins(&throttle) };
-        assert!(throttle.park(now, 1, state(800), Some(&running)) > Duration::ZERO);
+        let running = CheckpointProgress { written_pages: 750, ..begins(&throttle) };
+        assert!(
+            throttle.park_duration(now, 1, usage_with_dirty(800), Some(&running)) > Duration::ZERO
+        );
     }
 
     #[test]
     fn park_time_grows_while_the_buffer_is_nearly_full() {
-        let running = Progress::new(Mono(0), 750, 0.75);
-        let mut throttle = Throttle::new(Throttling::Speed);
-        let full = MemoryUsage { buffered: 250, ..state(10) };
-        let first = throttle.park(Mono(MS), 1, full, Some(&running));
-        let later = (0..50).map(|_| throttle.park(Mono(MS), 1, full, Some(&running))).last();
+        let running = CheckpointProgress::new(Mono(0), 750, 0.75);
+        let mut throttle = WriteThrottle::new(Throttling::Speed);
+        let full = MemoryUsage { copied_pages: 250, ..usage_with_dirty(10) };
+        let first = throttle.park_duration(Mono(MILLISECOND_NS), 1, full, Some(&running));
+        let later = (0..50)
+            .map(|_| throttle.park_duration(Mono(MILLISECOND_NS), 1, full, Some(&running)))
+            .last();
         assert!(first.as_nanos() < 5_000 && later.unwrap().as_nanos() > 40_000);
-        assert_eq!(throttle.park(Mono(MS), 1, state(10), Some(&running)), Duration::ZERO);
+        assert_eq!(
+            throttle.park_duration(Mono(MILLISECOND_NS), 1, usage_with_dirty(10), Some(&running)),
+            Duration::ZERO
+        );
     }
 }

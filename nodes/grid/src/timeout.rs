@@ -10,11 +10,11 @@ use std::time::Duration;
 use host::Mono;
 
 /// The number of latency samples kept.
-const MAX_SAMPLES: usize = 1_000;
+const MAX_LATENCY_SAMPLES: usize = 1_000;
 /// The number of 1% decay steps in twice the maximum timeout. Together they halve the timeout.
-const DECAY_STEPS: u32 = 68;
+const DECAY_STEPS_TO_HALVE: u32 = 68;
 /// The number of responses between checks of the median latency.
-const MEDIAN_CHECK_EVERY: u64 = 16;
+const SAMPLES_PER_MEDIAN_CHECK: u64 = 16;
 
 /// The per-attempt timeout of one Raft group's client.
 #[derive(Debug)]
@@ -25,19 +25,26 @@ pub(crate) struct AdaptiveTimeout {
     /// When the timeout last decayed.
     last_decay: Mono,
     latencies: Vec<Duration>,
-    count: u64,
+    sample_count: u64,
 }
 
 impl AdaptiveTimeout {
     pub(crate) fn new(min: Duration, max: Duration, now: Mono) -> AdaptiveTimeout {
         let latencies = Vec::new();
-        let count = 0;
-        AdaptiveTimeout { min, max: max.max(min), current: min, last_decay: now, latencies, count }
+        let sample_count = 0;
+        AdaptiveTimeout {
+            min,
+            max: max.max(min),
+            current: min,
+            last_decay: now,
+            latencies,
+            sample_count,
+        }
     }
 
     /// Applies any pending decay and returns the timeout for the next attempt.
     pub(crate) fn next_timeout(&mut self, now: Mono) -> Duration {
-        let step_interval = self.max * 2 / DECAY_STEPS;
+        let step_interval = self.max * 2 / DECAY_STEPS_TO_HALVE;
         while self.current > self.min
             && !step_interval.is_zero()
             && now.since(self.last_decay) >= step_interval
@@ -58,13 +65,13 @@ impl AdaptiveTimeout {
 
     /// Records the latency of a response.
     pub(crate) fn record_latency(&mut self, latency: Duration) {
-        let at = self.count as usize % MAX_SAMPLES;
+        let at = self.sample_count as usize % MAX_LATENCY_SAMPLES;
         match self.latencies.get_mut(at) {
             Some(old) => *old = latency,
             None => self.latencies.push(latency),
         }
-        self.count += 1;
-        if self.count.is_multiple_of(MEDIAN_CHECK_EVERY) {
+        self.sample_count += 1;
+        if self.sample_count.is_multiple_of(SAMPLES_PER_MEDIAN_CHECK) {
             let mut sorted = self.latencies.clone();
             let (_, median, _) = sorted.select_nth_unstable(self.latencies.len() / 2);
             if *median * 10 >= self.current * 7 {
@@ -78,28 +85,28 @@ impl AdaptiveTimeout {
 mod tests {
     use super::*;
 
-    const fn s(seconds: u64) -> Duration {
+    const fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
     }
 
     #[test]
     fn timeout_doubles_up_to_the_maximum_and_decays() {
-        let mut timeout = AdaptiveTimeout::new(s(3), s(30), Mono(0));
-        assert_eq!(timeout.next_timeout(Mono(0)), s(3));
+        let mut timeout = AdaptiveTimeout::new(secs(3), secs(30), Mono(0));
+        assert_eq!(timeout.next_timeout(Mono(0)), secs(3));
         (0..5).for_each(|_| timeout.back_off());
-        assert_eq!(timeout.next_timeout(Mono(0)), s(30));
-        let later = timeout.next_timeout(Mono(0) + s(60));
+        assert_eq!(timeout.next_timeout(Mono(0)), secs(30));
+        let later = timeout.next_timeout(Mono(0) + secs(60));
         // 68 steps of 1% halve the timeout.
-        assert!((s(14)..s(16)).contains(&later), "{later:?}");
-        assert_eq!(timeout.next_timeout(Mono(0) + s(6_000)), s(3));
+        assert!((secs(14)..secs(16)).contains(&later), "{later:?}");
+        assert_eq!(timeout.next_timeout(Mono(0) + secs(6_000)), secs(3));
     }
 
     #[test]
     fn slow_responses_raise_the_timeout_before_it_expires() {
-        let mut timeout = AdaptiveTimeout::new(s(3), s(30), Mono(0));
-        (0..MEDIAN_CHECK_EVERY).for_each(|_| timeout.record_latency(s(1)));
-        assert_eq!(timeout.next_timeout(Mono(0)), s(3));
-        (0..2 * MEDIAN_CHECK_EVERY).for_each(|_| timeout.record_latency(s(3)));
-        assert_eq!(timeout.next_timeout(Mono(0)), s(6));
+        let mut timeout = AdaptiveTimeout::new(secs(3), secs(30), Mono(0));
+        (0..SAMPLES_PER_MEDIAN_CHECK).for_each(|_| timeout.record_latency(secs(1)));
+        assert_eq!(timeout.next_timeout(Mono(0)), secs(3));
+        (0..2 * SAMPLES_PER_MEDIAN_CHECK).for_each(|_| timeout.record_latency(secs(3)));
+        assert_eq!(timeout.next_timeout(Mono(0)), secs(6));
     }
 }

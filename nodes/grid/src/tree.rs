@@ -12,20 +12,20 @@
 //!
 //! Not modelled: inner pages. There is one per few hundred leaves, and they stay in memory anyway.
 
-use crate::PAGE;
+use crate::PAGE_BYTES;
 
 /// The number of key-space buckets, each with its own entry count.
-const BUCKETS: usize = 1 << 14;
+const KEY_BUCKET_COUNT: usize = 1 << 14;
 
 /// A page of entries.
 #[derive(Clone, Copy, Debug)]
-struct Leaf {
-    /// The leaf's first bucket. It covers `buckets` buckets, a power of two.
-    from: u32,
-    buckets: u32,
-    count: u32,
+struct BTreeLeaf {
+    /// The leaf's first bucket. It covers `bucket_count` buckets, a power of two.
+    first_bucket: u32,
+    bucket_count: u32,
+    entry_count: u32,
     /// The page that receives the next entry.
-    page: u32,
+    insert_page: u32,
 }
 
 /// The pages that an insert changed.
@@ -38,94 +38,107 @@ pub(crate) struct ChangedPages {
 
 /// A bucket of the key space. The fields are stored together because every insert needs both.
 #[derive(Clone, Copy, Debug, Default)]
-struct Bucket {
-    entries: u16,
-    leaf: u16,
+struct KeyBucket {
+    entry_count: u16,
+    leaf_index: u16,
 }
 
 /// An index over 32-bit keys.
 #[derive(Debug)]
-pub(crate) struct Tree {
+pub(crate) struct BTreeModel {
     /// The number of entries per leaf.
-    capacity: u32,
-    buckets: Vec<Bucket>,
-    leaves: Vec<Leaf>,
+    leaf_capacity: u32,
+    buckets: Vec<KeyBucket>,
+    leaves: Vec<BTreeLeaf>,
 }
 
 fn bucket_of(key: u32) -> usize {
     (key >> 18) as usize
 }
 
-impl Tree {
+impl BTreeModel {
     /// Creates an empty index whose first leaf is `page`.
-    pub(crate) fn new(capacity: u32, page: u32) -> Tree {
-        let root = Leaf { from: 0, buckets: BUCKETS as u32, count: 0, page };
-        Tree { capacity, buckets: vec![Bucket::default(); BUCKETS], leaves: vec![root] }
+    pub(crate) fn new(leaf_capacity: u32, page: u32) -> BTreeModel {
+        let root = BTreeLeaf {
+            first_bucket: 0,
+            bucket_count: KEY_BUCKET_COUNT as u32,
+            entry_count: 0,
+            insert_page: page,
+        };
+        BTreeModel {
+            leaf_capacity,
+            buckets: vec![KeyBucket::default(); KEY_BUCKET_COUNT],
+            leaves: vec![root],
+        }
     }
 
     /// Adds an entry. `grow` allocates a new page.
     pub(crate) fn insert(&mut self, key: u32, grow: impl FnOnce() -> u32) -> ChangedPages {
         let bucket = &mut self.buckets[bucket_of(key)];
-        bucket.entries += 1;
-        let at = usize::from(bucket.leaf);
+        bucket.entry_count += 1;
+        let at = usize::from(bucket.leaf_index);
         let leaf = &mut self.leaves[at];
-        leaf.count += 1;
-        let page = leaf.page;
-        if leaf.count < self.capacity || !leaf.count.is_multiple_of(self.capacity) {
+        leaf.entry_count += 1;
+        let page = leaf.insert_page;
+        if leaf.entry_count < self.leaf_capacity
+            || !leaf.entry_count.is_multiple_of(self.leaf_capacity)
+        {
             return ChangedPages { leaf: page, sibling: None };
         }
         let sibling = grow();
-        if leaf.buckets == 1 {
-            leaf.page = sibling;
+        if leaf.bucket_count == 1 {
+            leaf.insert_page = sibling;
             return ChangedPages { leaf: page, sibling: None };
         }
-        self.split(at, sibling);
+        self.split_leaf(at, sibling);
         ChangedPages { leaf: page, sibling: Some(sibling) }
     }
 
     /// The size of an entry: the page size divided by the leaf capacity.
     pub(crate) fn entry_bytes(&self) -> usize {
-        (PAGE / u64::from(self.capacity)) as usize
+        (PAGE_BYTES / u64::from(self.leaf_capacity)) as usize
     }
 
     /// The pages of all leaves.
-    pub(crate) fn pages(&self) -> impl Iterator<Item = u32> + '_ {
-        self.leaves.iter().map(|leaf| leaf.page)
+    pub(crate) fn leaf_pages(&self) -> impl Iterator<Item = u32> + '_ {
+        self.leaves.iter().map(|leaf| leaf.insert_page)
     }
 
     /// Returns the page that inserting `key` would change.
-    pub(crate) fn leaf(&self, key: u32) -> u32 {
-        self.leaves[usize::from(self.buckets[bucket_of(key)].leaf)].page
+    pub(crate) fn leaf_page_for(&self, key: u32) -> u32 {
+        self.leaves[usize::from(self.buckets[bucket_of(key)].leaf_index)].insert_page
     }
 
     /// Splits a leaf, moving the upper half of its range to a new leaf on `page`.
-    fn split(&mut self, at: usize, page: u32) {
+    fn split_leaf(&mut self, at: usize, page: u32) {
         let leaf = &mut self.leaves[at];
-        leaf.buckets /= 2;
-        let from = leaf.from + leaf.buckets;
-        let buckets = leaf.buckets;
+        leaf.bucket_count /= 2;
+        let first_bucket = leaf.first_bucket + leaf.bucket_count;
+        let bucket_count = leaf.bucket_count;
         let number =
             u16::try_from(self.leaves.len()).expect("there are no more leaves than buckets");
-        let mut count = 0;
-        for bucket in &mut self.buckets[from as usize..(from + buckets) as usize] {
-            count += u32::from(bucket.entries);
-            bucket.leaf = number;
+        let mut entry_count = 0;
+        for bucket in
+            &mut self.buckets[first_bucket as usize..(first_bucket + bucket_count) as usize]
+        {
+            entry_count += u32::from(bucket.entry_count);
+            bucket.leaf_index = number;
         }
-        self.leaves[at].count -= count;
-        self.leaves.push(Leaf { from, buckets, count, page });
+        self.leaves[at].entry_count -= entry_count;
+        self.leaves.push(BTreeLeaf { first_bucket, bucket_count, entry_count, insert_page: page });
     }
 
     /// The total number of entries.
     #[cfg(test)]
-    pub(crate) fn entries(&self) -> u64 {
-        self.leaves.iter().map(|leaf| u64::from(leaf.count)).sum()
+    pub(crate) fn entry_count(&self) -> u64 {
+        self.leaves.iter().map(|leaf| u64::from(leaf.entry_count)).sum()
     }
 
     /// Counts missing or extra entries, given all the expected `keys`.
-    pub(crate) fn mismatches(&self, keys: impl Iterator<Item = u32>) -> u64 {
-        let mut expected = vec![0u16; BUCKETS];
+    pub(crate) fn count_mismatches(&self, keys: impl Iterator<Item = u32>) -> u64 {
+        let mut expected = vec![0u16; KEY_BUCKET_COUNT];
         keys.for_each(|key| expected[bucket_of(key)] += 1);
-        let differ = |(bucket, b): (&Bucket, &u16)| u64::from(bucket.entries.abs_diff(*b));
+        let differ = |(bucket, b): (&KeyBucket, &u16)| u64::from(bucket.entry_count.abs_diff(*b));
         self.buckets.iter().zip(&expected).map(differ).sum()
     }
 }
@@ -135,11 +148,11 @@ mod tests {
     use super::*;
     use crate::rows;
 
-    fn filled(rows: u64) -> (Tree, u32) {
-        let mut tree = Tree::new(100, 0);
+    fn tree_with_rows(rows: u64) -> (BTreeModel, u32) {
+        let mut tree = BTreeModel::new(100, 0);
         let mut pages = 1;
         for row in 0..rows {
-            tree.insert(rows::column(row), || {
+            tree.insert(rows::indexed_value(row), || {
                 pages += 1;
                 pages - 1
             });
@@ -149,20 +162,24 @@ mod tests {
 
     #[test]
     fn random_keys_fill_leaves_to_seven_tenths() {
-        let (tree, pages) = filled(100_000);
-        let fill = tree.entries() as f64 / f64::from(pages) / 100.0;
+        let (tree, pages) = tree_with_rows(100_000);
+        let fill = tree.entry_count() as f64 / f64::from(pages) / 100.0;
         assert!((0.62..0.76).contains(&fill), "{fill}");
-        assert!(tree.leaves.iter().all(|leaf| leaf.count < 100));
-        let bucket_counts =
-            |l: &Leaf| (l.from..l.from + l.buckets).map(|p| tree.buckets[p as usize].entries);
+        assert!(tree.leaves.iter().all(|leaf| leaf.entry_count < 100));
+        let bucket_counts = |l: &BTreeLeaf| {
+            (l.first_bucket..l.first_bucket + l.bucket_count)
+                .map(|p| tree.buckets[p as usize].entry_count)
+        };
         assert!(
-            tree.leaves.iter().all(|l| bucket_counts(l).map(u32::from).sum::<u32>() == l.count)
+            tree.leaves
+                .iter()
+                .all(|l| bucket_counts(l).map(u32::from).sum::<u32>() == l.entry_count)
         );
     }
 
     #[test]
     fn repeated_key_grows_a_page_chain() {
-        let mut tree = Tree::new(10, 0);
+        let mut tree = BTreeModel::new(10, 0);
         let mut pages = 1;
         for _ in 0..1_000 {
             tree.insert(7, || {
@@ -177,10 +194,10 @@ mod tests {
 
     #[test]
     fn missing_and_extra_entries_are_counted() {
-        let (mut tree, _) = filled(1_000);
-        assert_eq!(tree.mismatches((0..1_000).map(rows::column)), 0);
-        assert_eq!(tree.mismatches((0..1_001).map(rows::column)), 1);
-        tree.insert(rows::column(5_000), || 0);
-        assert_eq!(tree.mismatches((0..1_000).map(rows::column)), 1);
+        let (mut tree, _) = tree_with_rows(1_000);
+        assert_eq!(tree.count_mismatches((0..1_000).map(rows::indexed_value)), 0);
+        assert_eq!(tree.count_mismatches((0..1_001).map(rows::indexed_value)), 1);
+        tree.insert(rows::indexed_value(5_000), || 0);
+        assert_eq!(tree.count_mismatches((0..1_000).map(rows::indexed_value)), 1);
     }
 }

@@ -11,43 +11,43 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::unit::nanos;
-use host::{Host, Mutex, Plant, Thread};
+use host::{Host, InjectedBug, Mutex, Thread};
 use raft_driver::Raft;
 
 use crate::Config;
 use crate::call::{GroupClient, Proposal};
 use crate::event::GridEvent;
 use crate::lease::{Leases, OfferResponse, OfferResponses, RenewalParams};
-use crate::link::Links;
+use crate::link::ConnectionPool;
 use crate::liveness::FailureDetector;
 use crate::meta::{self, LocalLeases};
-use crate::placement::{Layout, META};
+use crate::placement::{META_GROUP_ID, PartitionLayout};
 use crate::wire::{Reply, Request};
 
 /// The state of the lease renewal loop.
-pub(crate) struct Updater {
+pub(crate) struct LeaseUpdater {
     pub(crate) host: Host,
     pub(crate) thread: Thread,
     pub(crate) me: u64,
     pub(crate) config: Config,
-    pub(crate) layout: Layout,
-    pub(crate) raft: Raft,
+    pub(crate) layout: PartitionLayout,
+    pub(crate) meta_raft: Raft,
     pub(crate) leases: Arc<LocalLeases>,
-    pub(crate) links: Arc<Links>,
-    pub(crate) client: GroupClient,
+    pub(crate) connection_pool: Arc<ConnectionPool>,
+    pub(crate) meta_client: GroupClient,
     pub(crate) offer_responses: Mutex<OfferResponses>,
     /// For each partition, the token of the last lease reported as expired.
-    pub(crate) reported_expired: Mutex<BTreeMap<u32, u64>>,
-    pub(crate) offers_sent: Mutex<BTreeMap<u32, u64>>,
+    pub(crate) reported_expired_tokens: Mutex<BTreeMap<u32, u64>>,
+    pub(crate) sent_offer_tokens: Mutex<BTreeMap<u32, u64>>,
     pub(crate) failure_detector: Arc<FailureDetector>,
 }
 
-impl Updater {
+impl LeaseUpdater {
     /// Runs the loop for as long as the node runs.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = self.host.clock();
         loop {
-            if self.raft.leader(META) == self.me {
+            if self.meta_raft.leader(META_GROUP_ID) == self.me {
                 self.check_leases();
             }
             clock.sleep(self.config.lease_check).await;
@@ -57,32 +57,32 @@ impl Updater {
     /// Sends pending offers, pings the other nodes, and submits a lease update if one is due.
     fn check_leases(self: &Arc<Self>) {
         let (bytes, leases) = self.leases.get();
-        self.offer(&leases);
+        self.send_offers(&leases);
         let now = self.host.clock().wall();
         let mono = self.host.now();
-        let others = (1..=self.layout.nodes).filter(|id| *id != self.me);
-        self.failure_detector.ping(mono, others, (&self.thread, &self.links));
+        let others = (1..=self.layout.node_count).filter(|id| *id != self.me);
+        self.failure_detector.ping(mono, others, (&self.thread, &self.connection_pool));
         let params = RenewalParams {
-            interval: self.config.lease_interval,
-            partitions: self.layout.partitions,
-            replicas: &|partition| self.layout.replicas(partition).collect(),
+            lease_duration: self.config.lease_interval,
+            partition_count: self.layout.partition_count,
+            replicas_of: &|partition| self.layout.replicas_of(partition).collect(),
             is_alive: &|node| node == self.me || self.failure_detector.is_alive(node, mono),
-            reassign_early: self.host.planted(Plant("lease_passed_early")),
+            reassign_early: self.host.is_bug_enabled(InjectedBug("lease_passed_early")),
         };
-        let next = leases.renewed(now, &params, &self.offer_responses.lock());
+        let next = leases.renew_if_due(now, &params, &self.offer_responses.lock());
         let Some((next, expired)) = next else { return };
         for (partition, candidate) in expired {
             // While an update is pending, every check finds the same expired leases.
             let token = leases.0[partition as usize].token;
-            if self.reported_expired.lock().insert(partition, token) != Some(token) {
+            if self.reported_expired_tokens.lock().insert(partition, token) != Some(token) {
                 self.host.emit(GridEvent::LeaseExpired { partition, candidate });
             }
         }
         // The id is unique: only one node leads at a time, and it checks at most once per instant.
         let number = now.0 ^ self.me << 56;
-        let times = if self.host.planted(Plant("leases_asked_twice")) { 2 } else { 1 };
+        let times = if self.host.is_bug_enabled(InjectedBug("leases_asked_twice")) { 2 } else { 1 };
         for time in 0..times {
-            let swap = meta::swap(number + time, &bytes, &next.encode());
+            let swap = meta::encode_swap(number + time, &bytes, &next.encode());
             let this = self.clone();
             drop(self.thread.spawn("grid_lease", async move { this.submit_update(swap).await }));
         }
@@ -91,11 +91,11 @@ impl Updater {
     async fn submit_update(&self, swap: Bytes) {
         let clock = self.host.clock();
         let began = clock.now();
-        let outcome = self.client.call(&Proposal::without_body(swap)).await;
+        let outcome = self.meta_client.submit(&Proposal::without_body(swap)).await;
         let took = clock.now().since(began);
         let took_ns = nanos(took);
         let interval_ns = nanos(self.config.lease_interval);
-        let succeeded = outcome.as_ref().is_ok_and(|response| meta::swapped(response));
+        let succeeded = outcome.as_ref().is_ok_and(|response| meta::swap_succeeded(response));
         let known_ns = succeeded.then(|| nanos(self.leases.changed_at().since(began)));
         self.host.emit(GridEvent::LeaseAsked { took_ns, known_ns });
         match outcome {
@@ -112,7 +112,7 @@ impl Updater {
     }
 
     /// Sends each unaccepted lease offer to its candidate.
-    fn offer(self: &Arc<Self>, leases: &Leases) {
+    fn send_offers(self: &Arc<Self>, leases: &Leases) {
         for (partition, lease) in (0..).zip(&leases.0).filter(|(_, lease)| !lease.accepted) {
             let responded = self
                 .offer_responses
@@ -120,25 +120,28 @@ impl Updater {
                 .get(&partition)
                 .is_some_and(|offer_response| offer_response.0 == lease.token);
             if responded
-                || self.offers_sent.lock().insert(partition, lease.token) == Some(lease.token)
+                || self.sent_offer_tokens.lock().insert(partition, lease.token) == Some(lease.token)
             {
                 continue;
             }
             let this = self.clone();
             let lease = *lease;
             drop(self.thread.spawn("grid_offer", async move {
-                let request = Request::Grant { partition };
-                let offer_response =
-                    match this.links.request(lease.holder, &request, Bytes::new()).await {
-                        Ok(Reply::Done) => OfferResponse::Accepted,
-                        Ok(Reply::Leader(leader)) if leader != 0 => {
-                            OfferResponse::Redirected(leader)
-                        }
-                        _ => {
-                            this.offers_sent.lock().remove(&partition);
-                            return;
-                        }
-                    };
+                let request = Request::OfferLease { partition };
+                let offer_response = match this
+                    .connection_pool
+                    .request(lease.holder, &request, Bytes::new())
+                    .await
+                {
+                    Ok(Reply::Done) => OfferResponse::Accepted,
+                    Ok(Reply::NotLeader(leader)) if leader != 0 => {
+                        OfferResponse::Redirected(leader)
+                    }
+                    _ => {
+                        this.sent_offer_tokens.lock().remove(&partition);
+                        return;
+                    }
+                };
                 this.offer_responses.lock().insert(partition, (lease.token, offer_response));
             }));
         }

@@ -6,7 +6,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use host::Chunks;
-use raft_driver::rope::{Numbers, Reader};
+use raft_driver::rope::{LittleEndianReader, RopeReader};
 
 use crate::rows::Rows;
 
@@ -14,23 +14,23 @@ use crate::rows::Rows;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     /// Returns the primary of each partition.
-    Primaries,
-    /// Adds rows to a partition, with their bytes in the body. A forwarding node sets `token` to
+    GetPrimaries,
+    /// Adds rows to a partition, with their bytes in the body. A forwarding node sets `lease_token` to
     /// the lease that it knows. Clients send 0.
-    Upsert { partition: u32, token: u64, rows: Rows },
+    Upsert { partition: u32, lease_token: u64, rows: Rows },
     /// Creates and builds a partition's secondary index.
-    Index { partition: u32 },
+    BuildIndex { partition: u32 },
     /// Reads a partition's rows.
     Scan { partition: u32 },
     /// Reads a partition's rows on its Raft leader.
-    Read { partition: u32 },
+    ScanOnLeader { partition: u32 },
     /// Compares a replica's indices with its rows.
-    Compare { partition: u32 },
+    VerifyReplica { partition: u32 },
     /// A command for a Raft group that the receiver may lead. The frame's body is the command's
     /// body.
-    Command { group: u32, context: Bytes },
+    Propose { group: u32, command: Bytes },
     /// Offers the receiver a partition's lease.
-    Grant { partition: u32 },
+    OfferLease { partition: u32 },
 }
 
 /// The reason a request failed.
@@ -47,7 +47,7 @@ pub enum Refusal {
     Nonsense,
 }
 
-const REFUSALS: [Refusal; 4] =
+const REFUSALS_BY_CODE: [Refusal; 4] =
     [Refusal::NotPrimary, Refusal::PrimaryChanged, Refusal::Unknown, Refusal::Nonsense];
 
 /// A node's response to a [`Request`].
@@ -64,7 +64,7 @@ pub(crate) enum Reply {
     /// The state machine's response to a command.
     Applied(Bytes),
     /// The receiver is not the Raft leader and did nothing. Holds the leader's id, or 0 if unknown.
-    Leader(u64),
+    NotLeader(u64),
 }
 
 fn encode_frame(id: u64, head: BytesMut, body: Bytes) -> Chunks {
@@ -79,9 +79,9 @@ fn encode_frame(id: u64, head: BytesMut, body: Bytes) -> Chunks {
 
 /// Splits a frame into its request id, header and body.
 fn split_frame(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
-    let mut reader = Reader::new(frame);
+    let mut reader = RopeReader::new(frame);
     let start = reader.take(12)?;
-    let mut n = Numbers(&start);
+    let mut n = LittleEndianReader(&start);
     let len = n.u32()?;
     let id = n.u64()?;
     let head = reader.take(len.into())?;
@@ -91,10 +91,10 @@ fn split_frame(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
 
 impl Request {
     /// The message class of this request.
-    pub(crate) fn class(&self) -> &'static str {
+    pub(crate) fn message_class(&self) -> &'static str {
         match self {
             Request::Upsert { .. } => "upsert",
-            Request::Command { .. } => "command",
+            Request::Propose { .. } => "command",
             _ => "ask",
         }
     }
@@ -106,43 +106,43 @@ impl Request {
             out.put_u32_le(number);
         };
         match self {
-            Request::Primaries => put_header(0, 0),
-            Request::Upsert { partition, token, rows } => {
+            Request::GetPrimaries => put_header(0, 0),
+            Request::Upsert { partition, lease_token, rows } => {
                 put_header(1, *partition);
-                out.put_u64_le(*token);
+                out.put_u64_le(*lease_token);
                 rows.encode(&mut out);
             }
-            Request::Index { partition } => put_header(2, *partition),
+            Request::BuildIndex { partition } => put_header(2, *partition),
             Request::Scan { partition } => put_header(3, *partition),
-            Request::Command { group, context } => {
+            Request::Propose { group, command } => {
                 put_header(4, *group);
-                out.put_slice(context);
+                out.put_slice(command);
             }
-            Request::Grant { partition } => put_header(5, *partition),
-            Request::Read { partition } => put_header(6, *partition),
-            Request::Compare { partition } => put_header(7, *partition),
+            Request::OfferLease { partition } => put_header(5, *partition),
+            Request::ScanOnLeader { partition } => put_header(6, *partition),
+            Request::VerifyReplica { partition } => put_header(7, *partition),
         }
         encode_frame(id, out, body)
     }
 
     pub(crate) fn decode(frame: &Chunks) -> Option<(u64, Request, Bytes)> {
         let (id, head, body) = split_frame(frame)?;
-        let mut n = Numbers(&head);
+        let mut n = LittleEndianReader(&head);
         let kind = n.u8()?;
         let number = n.u32()?;
         let request = match kind {
-            0 => Request::Primaries,
+            0 => Request::GetPrimaries,
             1 => {
-                let token = n.u64()?;
+                let lease_token = n.u64()?;
                 let rows = Rows::decode(&head, 13)?;
-                Request::Upsert { partition: number, token, rows }
+                Request::Upsert { partition: number, lease_token, rows }
             }
-            2 => Request::Index { partition: number },
+            2 => Request::BuildIndex { partition: number },
             3 => Request::Scan { partition: number },
-            4 => Request::Command { group: number, context: head.slice(5..) },
-            5 => Request::Grant { partition: number },
-            6 => Request::Read { partition: number },
-            7 => Request::Compare { partition: number },
+            4 => Request::Propose { group: number, command: head.slice(5..) },
+            5 => Request::OfferLease { partition: number },
+            6 => Request::ScanOnLeader { partition: number },
+            7 => Request::VerifyReplica { partition: number },
             _ => return None,
         };
         Some((id, request, body))
@@ -161,8 +161,10 @@ impl Reply {
             Reply::Refused(why) => {
                 out.put_u8(2);
                 out.put_u8(
-                    REFUSALS.iter().position(|r| r == why).expect("`REFUSALS` lists every variant")
-                        as u8,
+                    REFUSALS_BY_CODE
+                        .iter()
+                        .position(|r| r == why)
+                        .expect("`REFUSALS` lists every variant") as u8,
                 );
             }
             Reply::Rows(batches) => {
@@ -178,7 +180,7 @@ impl Reply {
                 out.put_u8(4);
                 out.put_slice(response);
             }
-            Reply::Leader(node) => {
+            Reply::NotLeader(node) => {
                 out.put_u8(5);
                 out.put_u64_le(*node);
             }
@@ -188,11 +190,11 @@ impl Reply {
 
     pub(crate) fn decode(frame: &Chunks) -> Option<(u64, Reply)> {
         let (id, head, _) = split_frame(frame)?;
-        let mut n = Numbers(&head);
+        let mut n = LittleEndianReader(&head);
         let reply = match n.u8()? {
             0 => Reply::Done,
             1 => Reply::Primaries(std::iter::from_fn(|| n.u64()).collect()),
-            2 => Reply::Refused(*REFUSALS.get(usize::from(n.u8()?))?),
+            2 => Reply::Refused(*REFUSALS_BY_CODE.get(usize::from(n.u8()?))?),
             3 => {
                 let mut at = 1;
                 let mut batches = Vec::new();
@@ -205,7 +207,7 @@ impl Reply {
                 Reply::Rows(batches)
             }
             4 => Reply::Applied(head.slice(1..)),
-            5 => Reply::Leader(n.u64()?),
+            5 => Reply::NotLeader(n.u64()?),
             _ => return None,
         };
         Some((id, reply))
@@ -218,7 +220,7 @@ mod tests {
     use crate::rows::RowsBuilder;
     use proptest::prelude::*;
 
-    fn rows(from: u64) -> Rows {
+    fn sample_rows_from(from: u64) -> Rows {
         let mut builder = RowsBuilder::default();
         (from..from + 500).step_by(3).for_each(|row| builder.push(row));
         builder.take().expect("the batch is not empty")
@@ -227,14 +229,14 @@ mod tests {
     #[test]
     fn requests_and_replies_round_trip() {
         let requests = [
-            Request::Primaries,
-            Request::Upsert { partition: 3, token: 9, rows: rows(7) },
-            Request::Index { partition: 4 },
+            Request::GetPrimaries,
+            Request::Upsert { partition: 3, lease_token: 9, rows: sample_rows_from(7) },
+            Request::BuildIndex { partition: 4 },
             Request::Scan { partition: 5 },
-            Request::Command { group: 6, context: Bytes::from_static(b"do") },
-            Request::Grant { partition: 7 },
-            Request::Read { partition: 8 },
-            Request::Compare { partition: 9 },
+            Request::Propose { group: 6, command: Bytes::from_static(b"do") },
+            Request::OfferLease { partition: 7 },
+            Request::ScanOnLeader { partition: 8 },
+            Request::VerifyReplica { partition: 9 },
         ];
         for (id, request) in (9..).zip(requests) {
             let body = Bytes::from_static(b"rows");
@@ -245,9 +247,9 @@ mod tests {
             Reply::Done,
             Reply::Primaries(vec![1, 0, 5]),
             Reply::Refused(Refusal::Unknown),
-            Reply::Rows(vec![rows(1), rows(1_000)]),
+            Reply::Rows(vec![sample_rows_from(1), sample_rows_from(1_000)]),
             Reply::Applied(Bytes::from_static(b"done")),
-            Reply::Leader(2),
+            Reply::NotLeader(2),
         ];
         for (id, reply) in (9..).zip(replies) {
             assert_eq!(Reply::decode(&reply.encode(id)), Some((id, reply)));

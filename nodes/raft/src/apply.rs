@@ -14,21 +14,21 @@ use raft::eraftpb::{ConfState, Entry};
 use tokio::sync::Notify;
 
 use crate::chain::CRC_PREFIX_LEN;
-use crate::driver::Input;
+use crate::driver::DriverInput;
 use crate::event::RaftEvent;
-use crate::format::foreign;
+use crate::format::unknown_format_error;
 use crate::log::LogPosition;
 use crate::mailbox::Mailbox;
-use crate::members::{decode_change as read_change, is_change};
-use crate::plants::Plants;
+use crate::members::{decode_change as read_change, is_conf_change};
+use crate::plants::InjectedBugs;
 use crate::responder::Responder;
-use crate::snapshot::file::Image;
-use crate::snapshot::read::{SnapshotFile, read};
+use crate::snapshot::file::SnapshotImage;
+use crate::snapshot::read::{SnapshotFile, load_snapshot};
 use crate::snapshot::take::SnapshotJob;
 use crate::{Applied, ProposeError};
 
 /// Asynchronous work that a state machine still has to do, on the apply thread and on disk.
-pub type Settling = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
+pub type StateMachineFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 /// The replicated state machine. It must be deterministic: the same entries produce the same state
 /// on every host.
@@ -42,12 +42,12 @@ pub trait StateMachine: Send {
     /// Executes one command and returns the response for its proposer.
     fn apply(&mut self, index: u64, term: u64, context: &Bytes, data: &Bytes) -> Bytes;
     /// Returns the full state. Large values are shared, not copied.
-    fn snapshot(&self) -> Image;
+    fn snapshot(&self) -> SnapshotImage;
     /// Replaces the state with an image returned by `snapshot`.
     fn restore(&mut self, image: Chunks) -> io::Result<()>;
     /// Returns the changes since the entry at index `since` was applied, sharing large values.
     /// Returns `None` if they are not available and a full snapshot is needed.
-    fn delta(&self, since: u64) -> Option<Image> {
+    fn delta(&self, since: u64) -> Option<SnapshotImage> {
         let _ = since;
         None
     }
@@ -67,7 +67,7 @@ pub trait StateMachine: Send {
     }
     /// Returns the remaining work for everything applied or restored since the last call. If the
     /// future fails, the node stops.
-    fn settle(&mut self) -> Option<Settling> {
+    fn settle(&mut self) -> Option<StateMachineFuture> {
         None
     }
     /// Returns the `Work` kind used for serialising a snapshot.
@@ -76,7 +76,7 @@ pub trait StateMachine: Send {
     }
     /// Returns a future that reads the data needed for a snapshot, if any. If it fails, the
     /// snapshot fails.
-    fn gather(&self) -> Option<Settling> {
+    fn gather(&self) -> Option<StateMachineFuture> {
         None
     }
 }
@@ -89,8 +89,8 @@ impl StateMachine for Stateless {
         Bytes::new()
     }
 
-    fn snapshot(&self) -> Image {
-        Image::new()
+    fn snapshot(&self) -> SnapshotImage {
+        SnapshotImage::new()
     }
 
     fn restore(&mut self, _: Chunks) -> io::Result<()> {
@@ -110,50 +110,50 @@ impl StateMachine for Stateless {
 pub(crate) type ProposalReply = Responder<Applied>;
 
 /// A proposal that is in the log and is waiting to be applied.
-pub(crate) struct Waiter {
+pub(crate) struct PendingProposal {
     pub(crate) index: u64,
     pub(crate) term: u64,
-    pub(crate) bytes: u64,
+    pub(crate) size_bytes: u64,
     pub(crate) reply: ProposalReply,
 }
 
 /// A state machine and the position of the last entry applied to it.
-pub(crate) struct Replica {
-    pub(crate) machine: Box<dyn StateMachine>,
-    pub(crate) position: LogPosition,
-    pub(crate) conf: ConfState,
+pub(crate) struct ReplicaState {
+    pub(crate) state_machine: Box<dyn StateMachine>,
+    pub(crate) applied_position: LogPosition,
+    pub(crate) conf_state: ConfState,
     /// A snapshot is being taken.
-    pub(crate) snapshotting: bool,
+    pub(crate) is_snapshotting: bool,
     /// The file of the snapshot in progress has not been written yet.
-    pub(crate) writing: bool,
+    pub(crate) is_writing_snapshot: bool,
     /// The index at which the next snapshot is due.
-    pub(crate) next_snapshot: u64,
+    pub(crate) next_snapshot_index: u64,
     /// The files of the newest snapshot, oldest first.
-    pub(crate) links: Vec<SnapshotFile>,
+    pub(crate) snapshot_files: Vec<SnapshotFile>,
     /// The memory reserved for a peer's snapshot until it is restored, if it is loaded whole.
     pub(crate) restore_memory: Option<Reservation>,
 }
 
-impl Replica {
+impl ReplicaState {
     /// Creates a replica whose state machine is at the given log position.
     pub(crate) fn new(
-        machine: Box<dyn StateMachine>,
-        position: LogPosition,
-        conf: ConfState,
-        next_snapshot: u64,
-    ) -> Replica {
-        let snapshotting = false;
-        let writing = false;
-        let links = Vec::new();
+        state_machine: Box<dyn StateMachine>,
+        applied_position: LogPosition,
+        conf_state: ConfState,
+        next_snapshot_index: u64,
+    ) -> ReplicaState {
+        let is_snapshotting = false;
+        let is_writing_snapshot = false;
+        let snapshot_files = Vec::new();
         let restore_memory = None;
-        Replica {
-            machine,
-            position,
-            conf,
-            snapshotting,
-            writing,
-            next_snapshot,
-            links,
+        ReplicaState {
+            state_machine,
+            applied_position,
+            conf_state,
+            is_snapshotting,
+            is_writing_snapshot,
+            next_snapshot_index,
+            snapshot_files,
             restore_memory,
         }
     }
@@ -161,50 +161,54 @@ impl Replica {
     /// Records a newly written snapshot file: a full snapshot if `since` is 0, otherwise a delta.
     /// Ignores the file if a peer's snapshot has superseded it.
     pub(crate) fn record_snapshot_file(&mut self, since: u64, link: SnapshotFile) {
-        let last = self.links.last().map_or(0, |link| link.index);
-        if since == 0 && link.index >= last {
-            self.links = vec![link];
+        let last = self.snapshot_files.last().map_or(0, |link| link.last_index);
+        if since == 0 && link.last_index >= last {
+            self.snapshot_files = vec![link];
         } else if since > 0 && since == last {
-            self.links.push(link);
+            self.snapshot_files.push(link);
         }
     }
 
     /// Marks a snapshot as started. Returns false if one is already in progress.
     pub(crate) fn begin_snapshot(&mut self) -> bool {
-        let started = !self.snapshotting;
-        (self.snapshotting, self.writing) = (true, self.writing || started);
+        let started = !self.is_snapshotting;
+        (self.is_snapshotting, self.is_writing_snapshot) =
+            (true, self.is_writing_snapshot || started);
         started
     }
 
     /// Schedules a retry of a failed snapshot after a tenth of the snapshot interval. An immediate
     /// retry may be just as costly and fail again, and waiting a full interval lets the log grow.
     pub(crate) fn schedule_snapshot_retry(&mut self, every: u64) {
-        self.snapshotting = false;
-        self.next_snapshot = self.next_snapshot.min(self.position.index + (every / 10).max(1));
+        self.is_snapshotting = false;
+        self.next_snapshot_index =
+            self.next_snapshot_index.min(self.applied_position.index + (every / 10).max(1));
     }
 }
 
-pub(crate) type SharedReplica = Arc<Mutex<Replica>>;
+pub(crate) type SharedReplica = Arc<Mutex<ReplicaState>>;
 
 /// A job for the apply task.
 pub(crate) enum ApplyJob {
-    /// Applies committed entries that end at `position`. `waiters` are the proposals with an index
-    /// in that range. `conf` is the new membership, if it changed.
-    Entries {
+    /// Applies committed entries that end at `end_position`. `proposals` are the proposals with an index
+    /// in that range. `new_conf_state` is the new membership, if it changed.
+    CommittedEntries {
         group: u32,
         entries: Vec<Entry>,
-        position: LogPosition,
-        conf: Option<ConfState>,
-        waiters: Vec<Waiter>,
+        end_position: LogPosition,
+        new_conf_state: Option<ConfState>,
+        proposals: Vec<PendingProposal>,
     },
-    /// Replaces the state with the snapshot file for `position`.
-    Install { group: u32, position: LogPosition },
+    /// Replaces the state with the snapshot file for `end_position`.
+    InstallSnapshot { group: u32, position: LogPosition },
 }
 
 impl ApplyJob {
     fn group(&self) -> u32 {
         match self {
-            ApplyJob::Entries { group, .. } | ApplyJob::Install { group, .. } => *group,
+            ApplyJob::CommittedEntries { group, .. } | ApplyJob::InstallSnapshot { group, .. } => {
+                *group
+            }
         }
     }
 }
@@ -212,14 +216,14 @@ impl ApplyJob {
 /// The apply task.
 pub(crate) struct Applier {
     pub(crate) host: Host,
-    pub(crate) plants: Plants,
+    pub(crate) injected_bugs: InjectedBugs,
     pub(crate) thread: Thread,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     /// `snapshot_every` and this host's offset in it.
-    pub(crate) schedule: SnapshotSchedule,
+    pub(crate) snapshot_schedule: SnapshotSchedule,
     pub(crate) jobs: Mailbox<ApplyJob>,
     pub(crate) snapshot_jobs: Mailbox<SnapshotJob>,
-    pub(crate) inbox: Mailbox<Input>,
+    pub(crate) driver_inbox: Mailbox<DriverInput>,
     /// Whether a read in any group is waiting for the state machine.
     pub(crate) readers_waiting: Arc<AtomicBool>,
     /// Notified after each snapshot is written. `None` if entries are applied during snapshots.
@@ -229,16 +233,17 @@ pub(crate) struct Applier {
 /// Snapshots are due at indices where `index % every == offset`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SnapshotSchedule {
-    pub(crate) every: u64,
+    pub(crate) interval_entries: u64,
     pub(crate) offset: u64,
 }
 
 impl SnapshotSchedule {
     /// Returns the first index after `index` at which a snapshot is due.
     pub(crate) fn next_after(self, index: u64) -> u64 {
-        assert!(self.offset < self.every);
+        assert!(self.offset < self.interval_entries);
         let next = index + 1;
-        next + (self.every + self.offset - next % self.every) % self.every
+        next + (self.interval_entries + self.offset - next % self.interval_entries)
+            % self.interval_entries
     }
 }
 
@@ -247,50 +252,67 @@ impl Applier {
     pub(crate) async fn run(self) {
         let mut batch = Vec::new();
         let mut reports = Vec::new();
-        while self.jobs.take(&mut batch).await {
+        while self.jobs.recv_all(&mut batch).await {
             for job in batch.drain(..) {
                 if let Some(written) = &self.snapshot_written {
                     self.wait_for_snapshot(job.group(), written, &mut reports).await;
                 }
                 let report = match job {
-                    ApplyJob::Entries { group, entries, position, conf, waiters } => match self
-                        .apply_and_respond(group, &entries, (position, conf), waiters)
+                    ApplyJob::CommittedEntries {
+                        group,
+                        entries,
+                        end_position,
+                        new_conf_state,
+                        proposals,
+                    } => match self
+                        .apply_and_respond(
+                            group,
+                            &entries,
+                            (end_position, new_conf_state),
+                            proposals,
+                        )
                         .await
                     {
-                        Ok(()) => Input::Applied { group, index: position.index },
-                        Err(error) => Input::Failed(error),
+                        Ok(()) => DriverInput::Applied { group, index: end_position.index },
+                        Err(error) => DriverInput::FatalError(error),
                     },
-                    ApplyJob::Install { group, position } => {
-                        match self.install(group, position).await {
-                            Ok(()) => Input::Applied { group, index: position.index },
-                            Err(error) => Input::Failed(error),
+                    ApplyJob::InstallSnapshot { group, position } => {
+                        match self.install_snapshot(group, position).await {
+                            Ok(()) => DriverInput::Applied { group, index: position.index },
+                            Err(error) => DriverInput::FatalError(error),
                         }
                     }
                 };
-                let fatal = matches!(report, Input::Failed(_));
+                let fatal = matches!(report, DriverInput::FatalError(_));
                 reports.push(report);
                 if fatal {
-                    return self.report(&mut reports);
+                    return self.report_to_driver(&mut reports);
                 }
-                if self.plants.neutral_yield_between_jobs {
+                if self.injected_bugs.neutral_yield_between_jobs {
                     self.thread.yield_now().await;
                 }
             }
-            self.report(&mut reports);
+            self.report_to_driver(&mut reports);
         }
     }
 
     /// Reports progress to the consensus loop. Raft does not need the applied index promptly, so
     /// the loop is woken only for an error or a waiting read.
-    fn report(&self, reports: &mut Vec<Input>) {
-        let failed = reports.iter().any(|r| matches!(r, Input::Failed(_)));
-        self.inbox.push_lazily(reports, || failed || self.readers_waiting.load(Ordering::SeqCst));
+    fn report_to_driver(&self, reports: &mut Vec<DriverInput>) {
+        let failed = reports.iter().any(|r| matches!(r, DriverInput::FatalError(_)));
+        self.driver_inbox
+            .push_all_wake_if(reports, || failed || self.readers_waiting.load(Ordering::SeqCst));
     }
 
     /// Waits while a snapshot of the group is being written, as DotNext's applier does.
-    async fn wait_for_snapshot(&self, group: u32, written: &Notify, reports: &mut Vec<Input>) {
-        while self.replicas[&group].lock().writing {
-            self.report(reports);
+    async fn wait_for_snapshot(
+        &self,
+        group: u32,
+        written: &Notify,
+        reports: &mut Vec<DriverInput>,
+    ) {
+        while self.replicas[&group].lock().is_writing_snapshot {
+            self.report_to_driver(reports);
             written.notified().await;
         }
     }
@@ -302,11 +324,12 @@ impl Applier {
         group: u32,
         entries: &[Entry],
         (position, conf): (LogPosition, Option<ConfState>),
-        waiters: Vec<Waiter>,
+        waiters: Vec<PendingProposal>,
     ) -> io::Result<()> {
-        self.check_known(group, entries)?;
+        self.check_entries_known(group, entries)?;
         let mut deferred = Vec::new();
-        let (due, settling) = self.apply(group, entries, (position, conf), waiters, &mut deferred);
+        let (due, settling) =
+            self.apply_entries(group, entries, (position, conf), waiters, &mut deferred);
         if let Some(settling) = settling {
             settling.await?;
         }
@@ -318,49 +341,52 @@ impl Applier {
     }
 
     /// Fails if any entry is unknown to this version of the program.
-    fn check_known(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
+    fn check_entries_known(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
         let replica = self.replicas[&group].lock();
         let is_known = |entry: &&Entry| match entry.context.get(CRC_PREFIX_LEN..) {
-            _ if is_change(entry) => read_change(entry).is_some(),
-            Some(context) => replica.machine.knows(context),
+            _ if is_conf_change(entry) => read_change(entry).is_some(),
+            Some(context) => replica.state_machine.knows(context),
             None => true,
         };
         match entries.iter().find(|entry| !is_known(entry)) {
-            Some(entry) => Err(foreign(format!("entry {} of group {group}", entry.index))),
+            Some(entry) => {
+                Err(unknown_format_error(format!("entry {} of group {group}", entry.index)))
+            }
             None => Ok(()),
         }
     }
 
     /// Applies entries under a single lock. Returns whether a snapshot is due, and the state
     /// machine's remaining work. Responses that must wait for that work are added to `deferred`.
-    fn apply(
+    fn apply_entries(
         &self,
         group: u32,
         entries: &[Entry],
         (position, conf): (LogPosition, Option<ConfState>),
-        waiters: Vec<Waiter>,
+        waiters: Vec<PendingProposal>,
         deferred: &mut Vec<(ProposalReply, Result<Applied, ProposeError>)>,
-    ) -> (bool, Option<Settling>) {
+    ) -> (bool, Option<StateMachineFuture>) {
         let mut replica = self.replicas[&group].lock();
         assert_eq!(
-            replica.position.index + 1,
+            replica.applied_position.index + 1,
             entries[0].index,
             "entries are applied once, in order"
         );
-        let settles = replica.machine.settles();
+        let settles = replica.state_machine.settles();
         let mut waiters = waiters.into_iter().peekable();
         for entry in entries {
-            let is_command = entry.context.len() >= CRC_PREFIX_LEN && !is_change(entry);
+            let is_command = entry.context.len() >= CRC_PREFIX_LEN && !is_conf_change(entry);
             let reply = if is_command {
                 let context = entry.context.slice(CRC_PREFIX_LEN..);
-                replica.machine.apply(entry.index, entry.term, &context, &entry.data)
+                replica.state_machine.apply(entry.index, entry.term, &context, &entry.data)
             } else {
                 Bytes::new()
             };
             while let Some(waiter) = waiters.next_if(|w| w.index <= entry.index) {
                 // After a leader change, the index alone does not identify a proposal. See the
                 // section on clients in the "Students' Guide to Raft".
-                let same_term = waiter.term == entry.term || self.plants.answer_by_index_alone;
+                let same_term =
+                    waiter.term == entry.term || self.injected_bugs.answer_by_index_alone;
                 let outcome = match waiter.index == entry.index {
                     true if same_term => {
                         Ok(Applied { index: entry.index, term: entry.term, reply: reply.clone() })
@@ -375,43 +401,44 @@ impl Applier {
                 }
             }
         }
-        replica.position = position;
+        replica.applied_position = position;
         if let Some(conf) = conf {
-            replica.conf = conf;
+            replica.conf_state = conf;
         }
-        let state_hash = replica.machine.state_hash();
-        let due = position.index >= replica.next_snapshot && replica.begin_snapshot();
+        let state_hash = replica.state_machine.state_hash();
+        let due = position.index >= replica.next_snapshot_index && replica.begin_snapshot();
         if due {
-            replica.next_snapshot = self.schedule.next_after(position.index);
+            replica.next_snapshot_index = self.snapshot_schedule.next_after(position.index);
         }
-        let settling = replica.machine.settle();
+        let settling = replica.state_machine.settle();
         drop(replica);
         let first = entries[0].index;
         let last = position.index;
-        let chain = position.chain;
+        let chain = position.chain_hash;
         self.host.emit(RaftEvent::Applied { group, first, last, chain, state_hash });
         (due, settling)
     }
 
-    async fn install(&self, group: u32, position: LogPosition) -> io::Result<()> {
-        let mut snapshot = read(&self.host, group, position).await?;
-        let work = Work { kind: "snapshot_restore", bytes: snapshot.bytes() };
+    async fn install_snapshot(&self, group: u32, position: LogPosition) -> io::Result<()> {
+        let mut snapshot = load_snapshot(&self.host, group, position).await?;
+        let work = Work { kind: "snapshot_restore", bytes: snapshot.total_image_bytes() };
         let replica = &self.replicas[&group];
         let restore = || {
             let mut replica = replica.lock();
-            (replica.conf, replica.restore_memory) = (std::mem::take(&mut snapshot.conf), None);
-            replica.links = std::mem::take(&mut snapshot.files);
-            snapshot.restore(&mut *replica.machine)?;
-            replica.position = position;
-            replica.next_snapshot = self.schedule.next_after(position.index);
-            io::Result::Ok(replica.machine.state_hash())
+            (replica.conf_state, replica.restore_memory) =
+                (std::mem::take(&mut snapshot.conf), None);
+            replica.snapshot_files = std::mem::take(&mut snapshot.files);
+            snapshot.restore(&mut *replica.state_machine)?;
+            replica.applied_position = position;
+            replica.next_snapshot_index = self.snapshot_schedule.next_after(position.index);
+            io::Result::Ok(replica.state_machine.state_hash())
         };
         let state_hash = self.thread.run(work, restore).await?;
-        let settling = replica.lock().machine.settle();
+        let settling = replica.lock().state_machine.settle();
         if let Some(settling) = settling {
             settling.await?;
         }
-        let LogPosition { index, term, chain } = position;
+        let LogPosition { index, term, chain_hash: chain } = position;
         self.host.emit(RaftEvent::SnapshotInstalled { group, index, term, chain, state_hash });
         Ok(())
     }
@@ -424,7 +451,7 @@ pub(crate) fn reserve_restore_memory(
     (group, index): (u32, u64),
     bytes: u64,
 ) -> io::Result<Reservation> {
-    host.memory().claim("snapshot_restore", bytes).inspect_err(|_| {
+    host.memory().reserve("snapshot_restore", bytes).inspect_err(|_| {
         host.emit(RaftEvent::RestoreFailed { group, index, bytes });
     })
 }
@@ -432,7 +459,7 @@ pub(crate) fn reserve_restore_memory(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chain::prefix_crc;
+    use crate::chain::prefix_with_crc;
     use raft::eraftpb::EntryType;
     use std::pin::pin;
     use std::task::{Context, Waker};
@@ -440,9 +467,9 @@ mod tests {
 
     #[test]
     fn snapshots_are_due_at_the_hosts_offset() {
-        let schedule = SnapshotSchedule { every: 100, offset: 30 };
+        let schedule = SnapshotSchedule { interval_entries: 100, offset: 30 };
         assert_eq!([0, 29, 30, 129, 130].map(|i| schedule.next_after(i)), [30, 30, 130, 130, 230]);
-        let equal = SnapshotSchedule { every: 100, offset: 0 };
+        let equal = SnapshotSchedule { interval_entries: 100, offset: 0 };
         assert_eq!([0, 99, 100].map(|i| equal.next_after(i)), [100, 100, 200]);
     }
 
@@ -455,8 +482,8 @@ mod tests {
         fn apply(&mut self, _: u64, _: u64, _: &Bytes, _: &Bytes) -> Bytes {
             Bytes::new()
         }
-        fn snapshot(&self) -> Image {
-            Image::new()
+        fn snapshot(&self) -> SnapshotImage {
+            SnapshotImage::new()
         }
         fn restore(&mut self, _: Chunks) -> io::Result<()> {
             Ok(())
@@ -469,17 +496,17 @@ mod tests {
         }
     }
 
-    fn applier(replica: &SharedReplica, written: Option<Arc<Notify>>) -> Applier {
-        let host = TestMachine::new().host();
+    fn test_applier(replica: &SharedReplica, written: Option<Arc<Notify>>) -> Applier {
+        let host = TestMachine::new().boot();
         Applier {
             thread: host.thread("apply"),
             host,
-            plants: Plants::default(),
+            injected_bugs: InjectedBugs::default(),
             replicas: BTreeMap::from([(1, replica.clone())]),
-            schedule: SnapshotSchedule { every: 1000, offset: 0 },
+            snapshot_schedule: SnapshotSchedule { interval_entries: 1000, offset: 0 },
             jobs: Mailbox::new(),
             snapshot_jobs: Mailbox::new(),
-            inbox: Mailbox::new(),
+            driver_inbox: Mailbox::new(),
             readers_waiting: Arc::default(),
             snapshot_written: written,
         }
@@ -487,17 +514,21 @@ mod tests {
 
     #[test]
     fn unknown_entry_stops_the_node_before_its_batch_is_applied() {
-        let command = |context: &[u8]| (EntryType::EntryNormal, prefix_crc(context, 0));
+        let command = |context: &[u8]| (EntryType::EntryNormal, prefix_with_crc(context, 0));
         let change = (EntryType::EntryConfChange, Bytes::new());
         for (unknown, expected_applied) in
             [(command(b"later"), 1), (change, 1), (command(b"now"), 4)]
         {
-            let replica =
-                Replica::new(Box::new(NoopMachine), LogPosition::START, ConfState::default(), 1000);
+            let replica = ReplicaState::new(
+                Box::new(NoopMachine),
+                LogPosition::START,
+                ConfState::default(),
+                1000,
+            );
             let replica = Arc::new(Mutex::new(replica));
-            let applier = applier(&replica, None);
+            let applier = test_applier(&replica, None);
             let jobs = applier.jobs.clone();
-            let inbox = applier.inbox.clone();
+            let inbox = applier.driver_inbox.clone();
             let mut last_index = 0;
             for batch in [vec![command(b"1")], vec![command(b"2"), unknown], vec![command(b"4")]] {
                 let entry = |(kind, context)| {
@@ -508,24 +539,33 @@ mod tests {
                     entry
                 };
                 let entries = batch.into_iter().map(entry).collect();
-                let position = LogPosition { index: last_index, term: 1, chain: last_index };
-                let waiters = Vec::new();
-                let job = ApplyJob::Entries { group: 1, entries, position, conf: None, waiters };
+                let end_position =
+                    LogPosition { index: last_index, term: 1, chain_hash: last_index };
+                let proposals = Vec::new();
+                let job = ApplyJob::CommittedEntries {
+                    group: 1,
+                    entries,
+                    end_position,
+                    new_conf_state: None,
+                    proposals,
+                };
                 assert!(jobs.push(job).is_ok());
             }
             let ended = poll_once(applier.run()).is_some();
             assert_eq!(
-                (ended, replica.lock().position.index),
+                (ended, replica.lock().applied_position.index),
                 (expected_applied == 1, expected_applied)
             );
-            let last = inbox.take_now().pop();
+            let last = inbox.try_recv_all().pop();
             match last {
-                Some(Input::Failed(why)) if ended => assert_eq!(
+                Some(DriverInput::FatalError(why)) if ended => assert_eq!(
                     why.to_string(),
                     "entry 3 of group 1: another version of the program wrote it, in a format that \
                      this one does not read: run that version"
                 ),
-                last => assert!(!ended && matches!(last, Some(Input::Applied { index: 4, .. }))),
+                last => {
+                    assert!(!ended && matches!(last, Some(DriverInput::Applied { index: 4, .. })))
+                }
             }
         }
     }
@@ -533,24 +573,34 @@ mod tests {
     #[test]
     fn apply_waits_for_snapshot_write_when_configured() {
         for waits in [false, true] {
-            let mut replica =
-                Replica::new(Box::new(NoopMachine), LogPosition::START, ConfState::default(), 1000);
+            let mut replica = ReplicaState::new(
+                Box::new(NoopMachine),
+                LogPosition::START,
+                ConfState::default(),
+                1000,
+            );
             assert!(replica.begin_snapshot());
             let replica = Arc::new(Mutex::new(replica));
             let written = Arc::new(Notify::new());
-            let applier = applier(&replica, waits.then(|| written.clone()));
+            let applier = test_applier(&replica, waits.then(|| written.clone()));
             let entries = vec![Entry { index: 1, term: 1, ..Entry::default() }];
-            let position = LogPosition { index: 1, term: 1, chain: 1 };
-            let waiters = Vec::new();
-            let job = ApplyJob::Entries { group: 1, entries, position, conf: None, waiters };
+            let end_position = LogPosition { index: 1, term: 1, chain_hash: 1 };
+            let proposals = Vec::new();
+            let job = ApplyJob::CommittedEntries {
+                group: 1,
+                entries,
+                end_position,
+                new_conf_state: None,
+                proposals,
+            };
             assert!(applier.jobs.push(job).is_ok());
             let mut task = pin!(applier.run());
             let mut poll = || {
                 let _ = task.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-                replica.lock().position.index
+                replica.lock().applied_position.index
             };
             assert_eq!(poll(), u64::from(!waits));
-            replica.lock().writing = false;
+            replica.lock().is_writing_snapshot = false;
             written.notify_one();
             assert_eq!(poll(), 1);
         }

@@ -13,36 +13,37 @@ use raft::{RawNode, ReadOnlyOption};
 use tokio::sync::Notify;
 
 use crate::apply::{
-    Applier, Replica, SharedReplica, SnapshotSchedule, StateMachine, reserve_restore_memory,
+    Applier, ReplicaState, SharedReplica, SnapshotSchedule, StateMachine, reserve_restore_memory,
 };
 use crate::config::{
-    CommitNotice, Config, EmptyVotes, SnapshotForm, SnapshotKind, SnapshotPhase, Transport, WalSync,
+    CommitNoticeTiming, Config, EmptyDiskVoting, SnapshotBuffering, SnapshotKind, SnapshotPhase,
+    Transport, WalSync,
 };
-use crate::driver::{Driver, Input, Peer, Ticks};
+use crate::driver::{Driver, DriverInput, Peer, TickClock};
 use crate::event::RaftEvent;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::log::LogStore;
 use crate::mailbox::Mailbox;
 use crate::members::Membership;
-use crate::plants::Plants;
-use crate::snapshot::file::path;
-use crate::snapshot::read::read;
-use crate::snapshot::take::{BUFFER, Snapshotter};
-use crate::transport::accept::{self, Acceptor};
+use crate::plants::InjectedBugs;
+use crate::snapshot::file::snapshot_path;
+use crate::snapshot::read::load_snapshot;
+use crate::snapshot::take::{SNAPSHOT_BUFFER_BYTES, Snapshotter};
+use crate::transport::accept::{self, PeerAcceptor};
 use crate::transport::cluster_hash;
 use crate::transport::codec::ChecksumMode;
-use crate::transport::link::{self, Link, LinkConfig};
-use crate::wal::codec::Owner;
-use crate::wal::recover::recover;
-use crate::wal::writer::{AckMode, SyncPolicy, Writer};
-use crate::{Raft, Shared};
+use crate::transport::link::{self, LinkConfig, PeerLink};
+use crate::wal::codec::WalOwner;
+use crate::wal::recover::recover_wal;
+use crate::wal::writer::{FsyncPolicy, WalAckMode, WalWriter};
+use crate::{Raft, RaftShared};
 
 /// A frame is closed once it reaches this many bytes. It always holds at least one message.
-const FRAME_BYTES: u64 = 2_000_000;
+const TARGET_FRAME_BYTES: u64 = 2_000_000;
 /// A leader rejects proposals while more than this many bytes are uncommitted.
 const MAX_UNCOMMITTED_BYTES: u64 = 256_000_000;
 
-pub(crate) fn invalid(why: impl Into<String>) -> io::Error {
+pub(crate) fn invalid_input_error(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, why.into())
 }
 
@@ -57,10 +58,10 @@ pub async fn start(
 ) -> io::Result<Raft> {
     let (driver, listener) = recover_driver(host, config, members, groups, machines).await?;
     let shared = driver.shared.clone();
-    let accept = driver.accept.clone();
+    let accept = driver.acceptor.clone();
     let thread = host.thread(config.raft_thread.0);
     spawn_tasks(host, config, driver, |tasks| {
-        tasks.push(thread.spawn("raft_accept", accept::run(accept, listener)));
+        tasks.push(thread.spawn("raft_accept", accept::accept_loop(accept, listener)));
     });
     Ok(Raft::new(shared))
 }
@@ -73,63 +74,65 @@ pub(crate) async fn recover_driver(
     groups: &[u32],
     machines: impl Fn(u32) -> Box<dyn StateMachine>,
 ) -> io::Result<(Driver, Listener)> {
-    config.validate().map_err(invalid)?;
+    config.validate().map_err(invalid_input_error)?;
     let me = members
         .get(members.me)
-        .ok_or_else(|| invalid("this host is not in the cluster's member list"))?;
+        .ok_or_else(|| invalid_input_error("this host is not in the cluster's member list"))?;
     let groups: Vec<u32> = groups.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
     let initial_conf = initial_voters(config, members)?;
     let disk = host.disk();
     let salt = host.rng("wal_salt", 0).below(1 << 32) as u32;
     let limit = config.wal_segment.0;
-    let owner = owner(config, members)?;
-    let plants = Plants::of(host);
-    let recovered = recover(&disk, limit, &groups, &initial_conf, (salt, owner), plants).await?;
-    if let Some((segment, offset, bytes)) = recovered.truncated {
+    let owner = wal_owner(config, members)?;
+    let injected_bugs = InjectedBugs::of(host);
+    let recovered =
+        recover_wal(&disk, limit, &groups, &initial_conf, (salt, owner), injected_bugs).await?;
+    if let Some((segment, offset, bytes)) = recovered.truncated_tail {
         host.emit(RaftEvent::TailCut { group: 0, segment, offset, bytes });
     }
     check_groups_configured(recovered.logs.keys(), &groups)?;
-    let replicas = restore_replicas(host, config, plants, &recovered.logs, &machines).await?;
-    remove_orphans(host, &replicas).await?;
+    let replicas =
+        restore_replicas(host, config, injected_bugs, &recovered.logs, &machines).await?;
+    remove_orphan_snapshots(host, &replicas).await?;
     let chained = uses_snapshot_chains(config, &replicas);
     let listener = host.net().listen(&me.peer_addr).await?;
 
     let inbox = Mailbox::new();
-    let raft_groups = raft_groups(host, config, plants, me.id, recovered.logs)?;
+    let raft_groups = build_raft_groups(host, config, injected_bugs, me.id, recovered.logs)?;
     let memberships = raft_groups.iter().map(|g| g.membership.clone()).collect();
-    let shared = Arc::new(Shared::new(inbox.clone(), groups.clone(), memberships));
-    let accept = Arc::new(acceptor(host, config, members, (groups, &replicas), &inbox));
+    let shared = Arc::new(RaftShared::new(inbox.clone(), groups.clone(), memberships));
+    let accept = Arc::new(build_acceptor(host, config, members, (groups, &replicas), &inbox));
     let driver = Driver {
         host: host.clone(),
         config: config.clone(),
         me: me.id,
-        plants,
+        injected_bugs,
         snapshot_thread: host.thread(config.snapshot_thread.0),
         inbox: inbox.clone(),
         groups: raft_groups,
         // Process every group immediately so that committed entries are applied. A membership
         // change may determine which node campaigns, and no message may arrive to wake the loop.
-        dirty: (0..shared.groups.len()).collect(),
-        is_dirty: vec![true; shared.groups.len()],
-        peers: peers(host, config, plants, members, &inbox),
+        dirty_groups: (0..shared.group_ids.len()).collect(),
+        is_group_dirty: vec![true; shared.group_ids.len()],
+        peers: build_peers(host, config, injected_bugs, members, &inbox),
         host_ids: members.all.iter().map(|m| m.id).collect(),
-        layout: recovered.layout,
+        wal_layout: recovered.layout,
         pending_writes: VecDeque::new(),
-        wal: Mailbox::new(),
-        apply: Mailbox::new(),
-        apply_jobs: Vec::new(),
+        wal_mailbox: Mailbox::new(),
+        apply_mailbox: Mailbox::new(),
+        unsent_apply_jobs: Vec::new(),
         readers_waiting: Arc::default(),
         snapshot_jobs: Mailbox::new(),
         replicas,
-        chained,
-        ticks: ticks(host, config),
+        uses_snapshot_chains: chained,
+        ticks: random_phase_ticks(host, config),
         now: host.now(),
         shutdown_deadline: None,
         shared,
-        accept,
-        writer: None,
-        applier: None,
-        tasks: Vec::new(),
+        acceptor: accept,
+        wal_writer_task: None,
+        apply_task: None,
+        background_tasks: Vec::new(),
     };
     Ok((driver, listener))
 }
@@ -141,18 +144,18 @@ fn check_groups_configured<'a>(
 ) -> io::Result<()> {
     match logs.find(|group| groups.binary_search(group).is_err()) {
         None => Ok(()),
-        Some(group) => {
-            Err(invalid(format!("the log contains group {group}, which is not configured")))
-        }
+        Some(group) => Err(invalid_input_error(format!(
+            "the log contains group {group}, which is not configured"
+        ))),
     }
 }
 
 /// Returns the cluster and member that this node's log belongs to.
-pub(crate) fn owner(config: &Config, members: &Members) -> io::Result<Owner> {
+pub(crate) fn wal_owner(config: &Config, members: &Members) -> io::Result<WalOwner> {
     let me = members
         .get(members.me)
-        .ok_or_else(|| invalid("this host is not in the cluster's member list"))?;
-    Ok(Owner { cluster: cluster_hash(members, config.voters), member: me.id })
+        .ok_or_else(|| invalid_input_error("this host is not in the cluster's member list"))?;
+    Ok(WalOwner { cluster_hash: cluster_hash(members, config.voters), member_id: me.id })
 }
 
 /// Returns the initial voters, which apply until the log changes the membership.
@@ -160,51 +163,51 @@ pub(crate) fn initial_voters(config: &Config, members: &Members) -> io::Result<C
     let all = members.all.len();
     let wanted = config.voters as usize;
     if wanted > all {
-        return Err(invalid(format!(
+        return Err(invalid_input_error(format!(
             "`voters` is {wanted}, which exceeds the number of hosts ({all})"
         )));
     }
     let count = if wanted == 0 { all } else { wanted };
-    if config.empty_votes == EmptyVotes::CaughtUp && count < 3 {
+    if config.empty_votes == EmptyDiskVoting::CaughtUp && count < 3 {
         let why = "empty_votes = caught_up needs at least three voters: with fewer, there is no \
              majority while one of them catches up";
-        return Err(invalid(why.to_string()));
+        return Err(invalid_input_error(why.to_string()));
     }
     let voters = members.all.iter().take(count).map(|m| m.id).collect();
     Ok(ConfState { voters, ..ConfState::default() })
 }
 
 fn snapshot_schedule(host: &Host, config: &Config) -> SnapshotSchedule {
-    let every = config.snapshot_every;
+    let interval_entries = config.snapshot_every;
     let offset = match config.snapshot_phase {
-        SnapshotPhase::Own => host.rng("snapshot_phase", 0).below(every),
+        SnapshotPhase::Own => host.rng("snapshot_phase", 0).below(interval_entries),
         SnapshotPhase::Equal => 0,
     };
-    SnapshotSchedule { every, offset }
+    SnapshotSchedule { interval_entries, offset }
 }
 
 /// Creates the state for accepting connections from all other members.
-fn acceptor(
+fn build_acceptor(
     host: &Host,
     config: &Config,
     members: &Members,
-    (groups, replicas): (Vec<u32>, &BTreeMap<u32, SharedReplica>),
-    inbox: &Mailbox<Input>,
-) -> Acceptor {
-    let unchecked = Plants::of(host).frame_unchecked;
-    Acceptor {
+    (group_ids, replicas): (Vec<u32>, &BTreeMap<u32, SharedReplica>),
+    inbox: &Mailbox<DriverInput>,
+) -> PeerAcceptor {
+    let unchecked = InjectedBugs::of(host).frame_unchecked;
+    PeerAcceptor {
         host: host.clone(),
         thread: host.thread(config.raft_thread.0),
         me: members.me,
-        cluster: cluster_hash(members, config.voters),
-        peers: members.all.iter().map(|m| m.id).filter(|id| *id != members.me).collect(),
-        groups,
-        checksums: if unchecked { ChecksumMode::Ignore } else { ChecksumMode::Verify },
+        cluster_hash: cluster_hash(members, config.voters),
+        peer_ids: members.all.iter().map(|m| m.id).filter(|id| *id != members.me).collect(),
+        group_ids,
+        checksum_mode: if unchecked { ChecksumMode::Ignore } else { ChecksumMode::Verify },
         config: config.clone(),
         replicas: replicas.clone(),
-        inbox: inbox.clone(),
-        connections: Mutex::default(),
-        current: Mutex::default(),
+        driver_inbox: inbox.clone(),
+        connection_tasks: Mutex::default(),
+        current_connection_ids: Mutex::default(),
     }
 }
 
@@ -219,69 +222,77 @@ fn spawn_tasks(
     let wal_thread = host.thread(config.wal_thread.0);
     let apply_thread = host.thread(config.apply_thread.0);
     let snapshot_thread = host.thread(config.snapshot_thread.0);
-    let kept_segments = (config.wal_sync == WalSync::Kept).then(|| driver.layout.segments());
+    let kept_segments =
+        (config.wal_sync == WalSync::Kept).then(|| driver.wal_layout.segment_numbers());
     let timeout = config.election_timeout.max;
-    let acks = if config.ack_waits_flush { AckMode::Synced } else { AckMode::Written };
+    let ack_mode =
+        if config.ack_waits_flush { WalAckMode::AfterFsync } else { WalAckMode::AfterWrite };
     let shared = config.group_commit;
-    let cycle = SyncPolicy { interval: config.flush_interval, acks, group_commit: shared };
-    let writer =
-        Writer::new(host, &wal_thread, (cycle, timeout), kept_segments, &driver.wal, &driver.inbox);
-    driver.writer = Some(wal_thread.spawn("raft_wal", writer.run()));
-    let written = Arc::new(Notify::new());
+    let cycle = FsyncPolicy { interval: config.flush_interval, ack_mode, group_commit: shared };
+    let writer = WalWriter::new(
+        host,
+        &wal_thread,
+        (cycle, timeout),
+        kept_segments,
+        &driver.wal_mailbox,
+        &driver.inbox,
+    );
+    driver.wal_writer_task = Some(wal_thread.spawn("raft_wal", writer.run()));
+    let attempt_finished = Arc::new(Notify::new());
     let applier = Applier {
         host: host.clone(),
-        plants: driver.plants,
+        injected_bugs: driver.injected_bugs,
         thread: apply_thread.clone(),
         replicas: driver.replicas.clone(),
-        schedule: snapshot_schedule(host, config),
-        jobs: driver.apply.clone(),
+        snapshot_schedule: snapshot_schedule(host, config),
+        jobs: driver.apply_mailbox.clone(),
         snapshot_jobs: driver.snapshot_jobs.clone(),
-        inbox: driver.inbox.clone(),
+        driver_inbox: driver.inbox.clone(),
         readers_waiting: driver.readers_waiting.clone(),
-        snapshot_written: (!config.apply_during_snapshot).then(|| written.clone()),
+        snapshot_written: (!config.apply_during_snapshot).then(|| attempt_finished.clone()),
     };
-    driver.applier = Some(apply_thread.spawn("raft_apply", applier.run()));
+    driver.apply_task = Some(apply_thread.spawn("raft_apply", applier.run()));
     let taker = Snapshotter {
         host: host.clone(),
-        plants: driver.plants,
+        injected_bugs: driver.injected_bugs,
         thread: snapshot_thread.clone(),
-        whole: config.snapshot_form == SnapshotForm::Whole,
+        buffers_whole_image: config.snapshot_form == SnapshotBuffering::Whole,
         incremental: config.snapshot_kind == SnapshotKind::Incremental,
-        chained: driver.chained,
+        may_have_deltas: driver.uses_snapshot_chains,
         gc_after_snapshot: config.collect_after_snapshot,
-        written,
+        attempt_finished,
         replicas: driver.replicas.clone(),
         jobs: driver.snapshot_jobs.clone(),
-        inbox: driver.inbox.clone(),
+        driver_inbox: driver.inbox.clone(),
     };
-    driver.tasks.push(snapshot_thread.spawn("raft_snapshot", taker.run()));
+    driver.background_tasks.push(snapshot_thread.spawn("raft_snapshot", taker.run()));
     for peer in &driver.peers {
-        let task = link::run(peer.link.clone(), peer.config.clone());
-        driver.tasks.push(raft_thread.spawn("raft_send", task));
+        let task = link::run_link(peer.link.clone(), peer.link_config.clone());
+        driver.background_tasks.push(raft_thread.spawn("raft_send", task));
     }
     let stopping = host.clone();
     let inbox = driver.inbox.clone();
-    driver.tasks.push(raft_thread.spawn("raft_stopping", async move {
+    driver.background_tasks.push(raft_thread.spawn("raft_stopping", async move {
         stopping.stopping().await;
-        let _ = inbox.push(Input::Stop);
+        let _ = inbox.push(DriverInput::Stop);
     }));
-    spawn_extra(&mut driver.tasks);
+    spawn_extra(&mut driver.background_tasks);
     drop(raft_thread.spawn("raft_loop", driver.run()));
 }
 
 /// Creates the tick state with a random phase, shared by all groups on the host.
-fn ticks(host: &Host, config: &Config) -> Ticks {
+fn random_phase_ticks(host: &Host, config: &Config) -> TickClock {
     let tick_ns = host::unit::nanos(config.tick);
     let now = host.now();
     let phase = host.rng("tick_phase", 0).below(tick_ns);
     let origin = now - std::time::Duration::from_nanos(phase);
-    Ticks { origin, tick_ns, elapsed: 0, wake_at: now }
+    TickClock { origin, tick_ns, elapsed_ticks: 0, wake_at: now }
 }
 
 async fn restore_replicas(
     host: &Host,
     config: &Config,
-    plants: Plants,
+    plants: InjectedBugs,
     logs: &BTreeMap<u32, LogStore>,
     machines: &impl Fn(u32) -> Box<dyn StateMachine>,
 ) -> io::Result<BTreeMap<u32, SharedReplica>> {
@@ -289,22 +300,28 @@ async fn restore_replicas(
     for (&group, log) in logs {
         let position = log.snapshot_position();
         let mut machine = machines(group);
-        let mut links = Vec::new();
+        let mut snapshot_files = Vec::new();
         if position.index > 0 {
-            let snapshot = read(host, group, position).await?;
-            let bytes =
-                if config.restore_form == SnapshotForm::Whole { snapshot.bytes() } else { BUFFER };
+            let snapshot = load_snapshot(host, group, position).await?;
+            let bytes = if config.restore_form == SnapshotBuffering::Whole {
+                snapshot.total_image_bytes()
+            } else {
+                SNAPSHOT_BUFFER_BYTES
+            };
             let _memory = reserve_restore_memory(host, (group, position.index), bytes)?;
-            links.clone_from(&snapshot.files);
+            snapshot_files.clone_from(&snapshot.files);
             snapshot.restore(&mut *machine)?;
             if let Some(settling) = machine.settle() {
                 settling.await?;
             }
         }
-        let position = if plants.applied_forgotten { log.start() } else { position };
+        let position =
+            if plants.applied_forgotten { log.position_before_first() } else { position };
         let next = snapshot_schedule(host, config).next_after(position.index);
-        let replica =
-            Replica { links, ..Replica::new(machine, position, log.conf().clone(), next) };
+        let replica = ReplicaState {
+            snapshot_files,
+            ..ReplicaState::new(machine, position, log.snapshot_conf().clone(), next)
+        };
         out.insert(group, Arc::new(Mutex::new(replica)));
     }
     Ok(out)
@@ -313,16 +330,19 @@ async fn restore_replicas(
 /// Returns whether snapshots may depend on earlier ones: either incremental snapshots are
 /// configured, or there is one on disk.
 fn uses_snapshot_chains(config: &Config, replicas: &BTreeMap<u32, SharedReplica>) -> bool {
-    let several = |replica: &SharedReplica| replica.lock().links.len() > 1;
+    let several = |replica: &SharedReplica| replica.lock().snapshot_files.len() > 1;
     config.snapshot_kind == SnapshotKind::Incremental || replicas.values().any(several)
 }
 
 /// Removes snapshot files that no snapshot record in the log refers to: incomplete files, and
 /// complete ones that were not recorded before a crash.
-async fn remove_orphans(host: &Host, replicas: &BTreeMap<u32, SharedReplica>) -> io::Result<()> {
+async fn remove_orphan_snapshots(
+    host: &Host,
+    replicas: &BTreeMap<u32, SharedReplica>,
+) -> io::Result<()> {
     let names = |(group, replica): (&u32, &SharedReplica)| {
-        let links = replica.lock().links.clone();
-        links.into_iter().map(|link| path(*group, link.index)).collect::<Vec<_>>()
+        let links = replica.lock().snapshot_files.clone();
+        links.into_iter().map(|link| snapshot_path(*group, link.last_index)).collect::<Vec<_>>()
     };
     let referenced: BTreeSet<String> = replicas.iter().flat_map(names).collect();
     let disk = host.disk();
@@ -334,16 +354,16 @@ async fn remove_orphans(host: &Host, replicas: &BTreeMap<u32, SharedReplica>) ->
     Ok(())
 }
 
-fn raft_groups(
+fn build_raft_groups(
     host: &Host,
     config: &Config,
-    plants: Plants,
+    plants: InjectedBugs,
     me: u64,
     logs: BTreeMap<u32, LogStore>,
-) -> io::Result<Vec<Group>> {
+) -> io::Result<Vec<RaftGroup>> {
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let now = host.now();
-    let (min, max) = config.election_ticks();
+    let (min, max) = config.election_tick_range();
     let mut groups = Vec::new();
     for (id, mut log) in logs {
         let snapshot_index = log.snapshot_position().index;
@@ -351,20 +371,24 @@ fn raft_groups(
         // data only from 3.0 on, and applied entries twice before that (CockroachDB issue 3843 is
         // another example). Here the log starts slightly before the snapshot, so the injected bug
         // reapplies entries.
-        let applied = if plants.applied_forgotten { log.start().index } else { snapshot_index };
+        let applied = if plants.applied_forgotten {
+            log.position_before_first().index
+        } else {
+            snapshot_index
+        };
         // Injected bug: the tail of a log may exist only on this disk, and the next leader may
         // overwrite it.
         if plants.log_end_taken_for_committed {
             log.commit_all();
         }
-        let first = log.first();
-        let last = log.last();
+        let first = log.first_entry_index();
+        let last = log.last_entry_index();
         let raft_config = raft::Config {
             id: me,
             election_tick: min as usize,
             min_election_tick: min as usize,
             max_election_tick: max as usize,
-            heartbeat_tick: config.ticks(config.heartbeat()) as usize,
+            heartbeat_tick: config.duration_to_ticks(config.heartbeat_interval()) as usize,
             applied,
             max_size_per_msg: config.max_append.0,
             max_inflight_msgs: max_inflight_msgs(config, plants),
@@ -372,13 +396,14 @@ fn raft_groups(
             pre_vote: config.pre_vote,
             read_only_option: ReadOnlyOption::Safe,
             max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
-            skip_bcast_commit: config.commit_notice == CommitNotice::WithNext,
+            skip_bcast_commit: config.commit_notice == CommitNoticeTiming::WithNext,
             ..raft::Config::default()
         };
-        let raw = RawNode::new(&raft_config, log, &logger).map_err(|e| invalid(e.to_string()))?;
-        let mut group = Group::new(id, raw, config, plants, now);
+        let raw = RawNode::new(&raft_config, log, &logger)
+            .map_err(|e| invalid_input_error(e.to_string()))?;
+        let mut group = RaftGroup::new(id, raw, config, plants, now);
         group.resample_election_timeout(host);
-        let raft = &group.raw.raft;
+        let raft = &group.raw_node.raft;
         let last_term = raft.raft_log.last_term();
         let term = raft.term;
         let vote = raft.vote;
@@ -393,7 +418,7 @@ fn raft_groups(
             last_term,
             snapshot_index,
         });
-        let conf = group.raw.raft.prs().conf().to_conf_state();
+        let conf = group.raw_node.raft.prs().conf().to_conf_state();
         group.set_membership(host, Membership::new(snapshot_index, &conf));
         groups.push(group);
     }
@@ -402,42 +427,46 @@ fn raft_groups(
 
 /// Returns the maximum number of in-flight append messages per follower. It is effectively
 /// unlimited with the injected bug `window_ignored`.
-fn max_inflight_msgs(config: &Config, plants: Plants) -> usize {
+fn max_inflight_msgs(config: &Config, plants: InjectedBugs) -> usize {
     match plants.window_ignored {
         true => 1 << 14,
         false => (config.max_inflight.0 / config.max_append.0).max(1) as usize,
     }
 }
 
-fn peers(
+fn build_peers(
     host: &Host,
     config: &Config,
-    plants: Plants,
+    plants: InjectedBugs,
     members: &Members,
-    inbox: &Mailbox<Input>,
+    inbox: &Mailbox<DriverInput>,
 ) -> Vec<Peer> {
-    let frame_bytes = if plants.neutral_frame_per_message { 1 } else { FRAME_BYTES };
+    let target_frame_bytes = if plants.neutral_frame_per_message { 1 } else { TARGET_FRAME_BYTES };
     let request = config.transport == Transport::Request;
     let others = members.all.iter().filter(|m| m.id != members.me);
     let peer = |m: &host::Member| {
-        let config = LinkConfig {
+        let link_config = LinkConfig {
             host: host.clone(),
-            addr: m.peer_addr.clone(),
+            peer_addr: m.peer_addr.clone(),
             me: members.me,
             peer: m.id,
-            cluster: cluster_hash(members, config.voters),
+            cluster_hash: cluster_hash(members, config.voters),
             connect_timeout: config.dial_timeout,
-            link_timeout: config.link_timeout(),
+            unacked_data_timeout: config.link_timeout(),
             max_backoff: config.election_timeout.min / 2,
             rpc_timeout: request.then(|| config.rpc_timeout()),
-            frame_bytes,
-            queue_bytes: if plants.window_ignored { u64::MAX } else { config.max_inflight.0 * 2 },
-            inbox: inbox.clone(),
+            target_frame_bytes,
+            max_queued_bytes: if plants.window_ignored {
+                u64::MAX
+            } else {
+                config.max_inflight.0 * 2
+            },
+            driver_inbox: inbox.clone(),
         };
         Peer {
             id: m.id,
-            link: Link::new(&config),
-            config,
+            link: PeerLink::new(&link_config),
+            link_config,
             outbox: Vec::new(),
             reported_queue_bytes: 0,
         }

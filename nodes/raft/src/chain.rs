@@ -14,11 +14,11 @@ use raft::eraftpb::Entry;
 pub(crate) const CRC_PREFIX_LEN: usize = 4;
 
 /// The hash of an empty log.
-pub const GENESIS: u64 = 0x9e37_79b9_7f4a_7c15;
+pub const EMPTY_LOG_HASH: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Mixes two numbers with splitmix64's finaliser. For any fixed `a` it is a bijection of `b`, with
 /// good avalanche.
-fn mix(a: u64, b: u64) -> u64 {
+fn mix_hashes(a: u64, b: u64) -> u64 {
     let mut z = a.rotate_left(23) ^ b.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -26,15 +26,15 @@ fn mix(a: u64, b: u64) -> u64 {
 }
 
 /// Extends the chain hash `before` with one entry.
-pub fn chain(before: u64, term: u64, len: u64, body_crc: u32, context_crc: u32) -> u64 {
+pub fn extend_chain_hash(before: u64, term: u64, len: u64, body_crc: u32, context_crc: u32) -> u64 {
     let crcs = u64::from(body_crc) << 32 | u64::from(context_crc);
-    mix(mix(mix(before, term), len), crcs)
+    mix_hashes(mix_hashes(mix_hashes(before, term), len), crcs)
 }
 
 /// Extends the chain hash `before` with `entry`. The body's CRC is not verified.
-pub(crate) fn chain_entry(before: u64, entry: &Entry) -> u64 {
+pub(crate) fn chain_hash_after(before: u64, entry: &Entry) -> u64 {
     let context_crc = crc32fast::hash(&entry.context);
-    chain(before, entry.term, entry.data.len() as u64, body_crc(entry), context_crc)
+    extend_chain_hash(before, entry.term, entry.data.len() as u64, body_crc(entry), context_crc)
 }
 
 /// Returns the body CRC stored in the entry. Raft's internal entries have no context and an empty
@@ -47,7 +47,7 @@ pub(crate) fn body_crc(entry: &Entry) -> u32 {
 }
 
 /// Returns `context` prefixed with the body's CRC, as it is stored in an entry.
-pub(crate) fn prefix_crc(context: &[u8], body_crc: u32) -> Bytes {
+pub(crate) fn prefix_with_crc(context: &[u8], body_crc: u32) -> Bytes {
     let mut prefixed = BytesMut::with_capacity(CRC_PREFIX_LEN + context.len());
     prefixed.put_u32_le(body_crc);
     prefixed.put_slice(context);
@@ -60,14 +60,14 @@ mod tests {
 
     #[test]
     fn every_input_changes_the_hash() {
-        let base = chain(GENESIS, 1, 2, 3, 4);
-        assert_eq!(base, chain(GENESIS, 1, 2, 3, 4));
+        let base = extend_chain_hash(EMPTY_LOG_HASH, 1, 2, 3, 4);
+        assert_eq!(base, extend_chain_hash(EMPTY_LOG_HASH, 1, 2, 3, 4));
         for other in [
-            chain(GENESIS + 1, 1, 2, 3, 4),
-            chain(GENESIS, 2, 2, 3, 4),
-            chain(GENESIS, 1, 3, 3, 4),
-            chain(GENESIS, 1, 2, 4, 3),
-            chain(GENESIS, 1, 2, 3, 5),
+            extend_chain_hash(EMPTY_LOG_HASH + 1, 1, 2, 3, 4),
+            extend_chain_hash(EMPTY_LOG_HASH, 2, 2, 3, 4),
+            extend_chain_hash(EMPTY_LOG_HASH, 1, 3, 3, 4),
+            extend_chain_hash(EMPTY_LOG_HASH, 1, 2, 4, 3),
+            extend_chain_hash(EMPTY_LOG_HASH, 1, 2, 3, 5),
         ] {
             assert_ne!(base, other);
         }
@@ -75,14 +75,14 @@ mod tests {
 
     #[test]
     fn order_matters() {
-        let ab = chain(chain(GENESIS, 1, 1, 7, 0), 1, 1, 8, 0);
-        let ba = chain(chain(GENESIS, 1, 1, 8, 0), 1, 1, 7, 0);
+        let ab = extend_chain_hash(extend_chain_hash(EMPTY_LOG_HASH, 1, 1, 7, 0), 1, 1, 8, 0);
+        let ba = extend_chain_hash(extend_chain_hash(EMPTY_LOG_HASH, 1, 1, 8, 0), 1, 1, 7, 0);
         assert_ne!(ab, ba);
     }
 
     #[test]
     fn prefixed_context_carries_the_body_crc() {
-        let context = prefix_crc(b"ctx", crc32fast::hash(b"body"));
+        let context = prefix_with_crc(b"ctx", crc32fast::hash(b"body"));
         let entry = Entry { context, ..Entry::default() };
         assert_eq!(body_crc(&entry), crc32fast::hash(b"body"));
         assert_eq!(&entry.context[CRC_PREFIX_LEN..], b"ctx");

@@ -9,30 +9,30 @@
 
 use std::time::Duration;
 
-use host::settings::{Field, Settings, Word};
-use host::unit::{Ratio, Size, Span, nanos};
+use host::settings::{Keyword, SettingField, Settings};
+use host::unit::{DurationRange, Ratio, Size, nanos};
 
 host::settings! {
     /// When a candidate sends its vote requests.
-    pub enum VoteRequest { Durable = "durable", AtOnce = "at_once" }
+    pub enum VoteRequestTiming { Durable = "durable", AtOnce = "at_once" }
 
     /// When a member that started with an empty disk may vote.
-    pub enum EmptyVotes { AtOnce = "at_once", CaughtUp = "caught_up" }
+    pub enum EmptyDiskVoting { AtOnce = "at_once", CaughtUp = "caught_up" }
 
     /// When a follower responds to heartbeats.
-    pub enum HeartbeatAnswer { InOrder = "in_order", AtOnce = "at_once" }
+    pub enum HeartbeatResponseTiming { InOrder = "in_order", AtOnce = "at_once" }
 
     /// What restarts an election timer.
     pub enum TimerRestarts { NewTerm = "new_term", VoteGranted = "vote_granted" }
 
     /// How a leader confirms its leadership before serving a read.
-    pub enum Reads { Index = "index", Lease = "lease" }
+    pub enum ReadMode { Index = "index", Lease = "lease" }
 
     /// How to handle ticks that were missed while the thread was blocked.
     pub enum MissedTicks { Deliver = "deliver", Drop = "drop" }
 
     /// When a follower learns that an entry is committed.
-    pub enum CommitNotice { AtOnce = "at_once", WithNext = "with_next" }
+    pub enum CommitNoticeTiming { AtOnce = "at_once", WithNext = "with_next" }
 
     /// How peers exchange messages.
     pub enum Transport { Stream = "stream", Request = "request" }
@@ -47,7 +47,7 @@ host::settings! {
     pub enum SnapshotKind { Full = "full", Incremental = "incremental" }
 
     /// How a snapshot is buffered in memory while it is written or restored.
-    pub enum SnapshotForm { Streamed = "streamed", Whole = "whole" }
+    pub enum SnapshotBuffering { Streamed = "streamed", Whole = "whole" }
 
     /// Settings for elections, replication, the write-ahead log and snapshots.
     pub struct Config {
@@ -58,7 +58,7 @@ host::settings! {
         heartbeat: Duration = "75ms", "0ns..1h";
         /// How long a follower waits without a message from a leader before it campaigns. Each
         /// timeout is sampled from this range.
-        election_timeout: Span = "150ms..300ms", "2ms..2h";
+        election_timeout: DurationRange = "150ms..300ms", "2ms..2h";
         /// Raft's unit of time. All timeouts are rounded down to a multiple of it.
         tick: Duration = "1ms", "100us..10s";
         /// Use pre-vote: check that an election can be won before starting a new term.
@@ -66,15 +66,15 @@ host::settings! {
         /// Whether a candidate requests votes once its own vote is durable (`durable`) or
         /// immediately (`at_once`). In both cases it becomes leader only after its own vote is
         /// durable.
-        vote_request: VoteRequest = "durable";
+        vote_request: VoteRequestTiming = "durable";
         /// Whether a member that starts with an empty disk votes immediately (`at_once`). With
         /// `last_caught_up`, until a leader has brought it up to date, it does not vote for a candidate
         /// with a non-empty log and does not campaign with a partial log.
-        empty_votes: EmptyVotes = "at_once";
+        empty_votes: EmptyDiskVoting = "at_once";
         /// When a follower responds to heartbeats. With `in_order` it waits for earlier writes to
         /// reach its disk, so a node that cannot write soon stops counting as a follower. With
         /// `at_once` it waits only for the term to be durable.
-        heartbeat_answer: HeartbeatAnswer = "in_order";
+        heartbeat_answer: HeartbeatResponseTiming = "in_order";
         /// A message from the leader, granting a vote and starting a campaign always restart the
         /// election timer. With `new_term`, so do any new term and a lost election, as in raft-rs.
         /// With `vote_granted`, nothing else does, as in the Raft paper.
@@ -84,7 +84,7 @@ host::settings! {
         check_quorum: bool = "on";
         /// How a leader confirms its leadership before serving a read: by contacting a majority
         /// each time (`index`), or by holding a lease that heartbeats extend (`lease`).
-        reads: Reads = "index";
+        reads: ReadMode = "index";
         /// The maximum clock drift between any two hosts. Leases are shortened by this fraction.
         lease_drift: Ratio = "1%", "0%..50%";
         /// How many missed ticks a node processes after its thread was blocked: all of them, up to
@@ -92,7 +92,7 @@ host::settings! {
         missed_ticks: MissedTicks = "deliver";
         /// Whether a leader sends a new commit index to followers immediately in a separate message
         /// (`at_once`), or with the next append or heartbeat (`with_next`).
-        commit_notice: CommitNotice = "at_once";
+        commit_notice: CommitNoticeTiming = "at_once";
         /// Whether peers exchange one-way streams of messages (`stream`), or one acknowledged
         /// request at a time (`request`).
         transport: Transport = "stream";
@@ -148,10 +148,10 @@ host::settings! {
         snapshot_kind: SnapshotKind = "full";
         /// Whether a snapshot is written through a small buffer (`streamed`), or first serialised
         /// into a single buffer that doubles as it fills (`whole`).
-        snapshot_form: SnapshotForm = "streamed";
+        snapshot_form: SnapshotBuffering = "streamed";
         /// Whether a snapshot is restored through a small buffer (`streamed`), or first read into a
         /// single buffer (`whole`).
-        restore_form: SnapshotForm = "streamed";
+        restore_form: SnapshotBuffering = "streamed";
         /// Keep applying entries while a snapshot is being written. If off, they wait until it is
         /// written.
         apply_during_snapshot: bool = "on";
@@ -163,18 +163,18 @@ host::settings! {
         /// A snapshot transfer is aborted if it makes no progress for this long.
         snapshot_stall: Duration = "10s", "10ms..1h";
         /// The thread that runs the consensus loop and the connections to peers.
-        raft_thread: Word = "raft", "raft|wal|apply|snapshot";
+        raft_thread: Keyword = "raft", "raft|wal|apply|snapshot";
         /// The thread that writes the log.
-        wal_thread: Word = "wal", "raft|wal|apply|snapshot";
+        wal_thread: Keyword = "wal", "raft|wal|apply|snapshot";
         /// The thread that applies committed entries to the state machine.
-        apply_thread: Word = "apply", "raft|wal|apply|snapshot";
+        apply_thread: Keyword = "apply", "raft|wal|apply|snapshot";
         /// The thread that serialises snapshots. It is blocked during serialisation.
-        snapshot_thread: Word = "snapshot", "raft|wal|apply|snapshot";
+        snapshot_thread: Keyword = "snapshot", "raft|wal|apply|snapshot";
     }
 }
 
 /// An application's own settings, in addition to the Raft settings.
-pub trait Own: Settings {
+pub trait AppSettings: Settings {
     /// Checks constraints that the range of a single setting cannot express.
     fn validate(&self) -> Result<(), String> {
         Ok(())
@@ -191,7 +191,7 @@ pub struct NodeConfig<T> {
     pub own: T,
 }
 
-impl<T: Own> NodeConfig<T> {
+impl<T: AppSettings> NodeConfig<T> {
     /// Checks constraints that the range of a single setting cannot express.
     pub fn validate(&self) -> Result<(), String> {
         self.raft.validate()?;
@@ -199,8 +199,8 @@ impl<T: Own> NodeConfig<T> {
     }
 }
 
-impl<T: Own> Settings for NodeConfig<T> {
-    fn fields() -> Vec<Field> {
+impl<T: AppSettings> Settings for NodeConfig<T> {
+    fn fields() -> Vec<SettingField> {
         [Config::fields(), T::fields()].concat()
     }
 
@@ -220,11 +220,11 @@ impl Config {
     /// Checks constraints that the range of a single setting cannot express.
     pub fn validate(&self) -> Result<(), String> {
         let span = self.election_timeout;
-        let heartbeat = self.heartbeat();
+        let heartbeat = self.heartbeat_interval();
         if heartbeat < self.tick {
             return Err(format!("heartbeat {heartbeat:?} is shorter than tick {:?}", self.tick));
         }
-        if self.ticks(heartbeat) >= self.ticks(span.min) {
+        if self.duration_to_ticks(heartbeat) >= self.duration_to_ticks(span.min) {
             return Err(format!(
                 "heartbeat {heartbeat:?} must be at least one tick shorter than the minimum \
                  election timeout {:?}",
@@ -242,19 +242,19 @@ impl Config {
     }
 
     /// Converts a duration to ticks, returning at least 1.
-    pub(crate) fn ticks(&self, d: Duration) -> u64 {
+    pub(crate) fn duration_to_ticks(&self, d: Duration) -> u64 {
         (nanos(d) / nanos(self.tick)).max(1)
     }
 
     /// Returns the election timeout range in ticks, as (inclusive minimum, exclusive maximum).
-    pub(crate) fn election_ticks(&self) -> (u64, u64) {
-        let min = self.ticks(self.election_timeout.min);
-        let max = self.ticks(self.election_timeout.max);
+    pub(crate) fn election_tick_range(&self) -> (u64, u64) {
+        let min = self.duration_to_ticks(self.election_timeout.min);
+        let max = self.duration_to_ticks(self.election_timeout.max);
         (min, max.max(min) + 1)
     }
 
     /// Returns the heartbeat interval, with 0 resolved to the default.
-    pub(crate) fn heartbeat(&self) -> Duration {
+    pub(crate) fn heartbeat_interval(&self) -> Duration {
         if self.heartbeat.is_zero() { self.election_timeout.min / 2 } else { self.heartbeat }
     }
 
@@ -282,6 +282,22 @@ impl Config {
     }
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::AppSettings as Own;
+#[doc(hidden)]
+pub use self::CommitNoticeTiming as CommitNotice;
+#[doc(hidden)]
+pub use self::EmptyDiskVoting as EmptyVotes;
+#[doc(hidden)]
+pub use self::HeartbeatResponseTiming as HeartbeatAnswer;
+#[doc(hidden)]
+pub use self::ReadMode as Reads;
+#[doc(hidden)]
+pub use self::SnapshotBuffering as SnapshotForm;
+#[doc(hidden)]
+pub use self::VoteRequestTiming as VoteRequest;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -296,7 +312,7 @@ mod tests {
         config.set("heartbeat", "0ns").unwrap();
         config.set("election_timeout", "12ms..24ms").unwrap();
         config.validate().unwrap();
-        assert_eq!(config.heartbeat(), Duration::from_millis(6));
+        assert_eq!(config.heartbeat_interval(), Duration::from_millis(6));
         config.set("tick", "10ms").unwrap();
         assert!(config.validate().unwrap_err().contains("heartbeat 6ms is shorter than tick"));
         let mut config = Config::default();

@@ -26,51 +26,51 @@ use raft::eraftpb::{Message, MessageType};
 use crate::apply::{ApplyJob, ProposalReply, SharedReplica};
 use crate::config::Config;
 use crate::event::RaftEvent;
-use crate::group::{ChangeReply, Group, ReadReply, TransferReply, proposal};
+use crate::group::{ChangeResponder, RaftGroup, ReadResponder, TransferResponder, proposal_entry};
 use crate::log::{LogPosition, WalLocation};
 use crate::mailbox::Mailbox;
-use crate::members::Target;
-use crate::plants::Plants;
+use crate::members::TargetMembership;
+use crate::plants::InjectedBugs;
 use crate::snapshot::stream::SnapshotSender;
 use crate::snapshot::take::{CompletedSnapshot, SnapshotJob};
-use crate::transport::accept::Acceptor;
-use crate::transport::codec::Envelope;
-use crate::transport::link::{Link, LinkConfig};
-use crate::wal::layout::{Job, Layout};
-use crate::{ProposeError, Shared};
-pub(crate) use ticks::Ticks;
+use crate::transport::accept::PeerAcceptor;
+use crate::transport::codec::GroupMessage;
+use crate::transport::link::{LinkConfig, PeerLink};
+use crate::wal::layout::{WalJob, WalLayout};
+use crate::{ProposeError, RaftShared};
+pub(crate) use ticks::TickClock;
 
 /// `QueueGrew` is emitted again after a peer's send queue has grown by this many bytes.
-const QUEUE_REPORT_STEP: u64 = 256_000;
+const QUEUE_REPORT_STEP_BYTES: u64 = 256_000;
 
 /// An input to the consensus loop.
-pub(crate) enum Input {
-    Message(Envelope),
+pub(crate) enum DriverInput {
+    PeerMessage(GroupMessage),
     Propose {
         group: u32,
         context: Bytes,
         data: Bytes,
         reply: ProposalReply,
     },
-    Read {
+    ReadBarrier {
         group: u32,
-        reply: ReadReply,
+        reply: ReadResponder,
     },
-    Transfer {
+    TransferLeadership {
         group: u32,
         to: u64,
-        reply: TransferReply,
+        reply: TransferResponder,
     },
-    Change {
+    ChangeMembership {
         group: u32,
-        target: Target,
-        reply: ChangeReply,
+        target: TargetMembership,
+        reply: ChangeResponder,
     },
     /// All WAL batches up to this sequence number are durable.
-    Persisted(u64),
+    WalPersisted(u64),
     /// All WAL batches up to this sequence number are written. Without `ack_waits_flush`, they
     /// count as stored.
-    Written(u64),
+    WalWritten(u64),
     Applied {
         group: u32,
         index: u64,
@@ -83,45 +83,50 @@ pub(crate) enum Input {
         group: u32,
         to: u64,
         index: u64,
-        ok: bool,
+        succeeded: bool,
     },
-    Unreachable(u64),
-    Failed(io::Error),
+    PeerUnreachable(u64),
+    FatalError(io::Error),
     /// The WAL has been waiting for free disk space for a long time.
     DiskFull,
     Stop,
 }
 
 /// The work to finish when a WAL batch completes.
-pub(crate) enum Completion {
+pub(crate) enum WalCompletion {
     /// A Ready, whose messages can then be sent.
-    Ready { number: u64, messages: Vec<Message>, ack: Option<Ack>, installed: Option<LogPosition> },
+    Ready {
+        number: u64,
+        messages: Vec<Message>,
+        ack: Option<AppendAck>,
+        installed_snapshot: Option<LogPosition>,
+    },
     /// The WAL record of a snapshot that this node took.
     SnapshotRecord(CompletedSnapshot),
 }
 
 /// The append acknowledgement with the highest index among a Ready's messages.
 #[derive(Clone, Copy)]
-pub(crate) struct Ack {
+pub(crate) struct AppendAck {
     pub(crate) term: u64,
     pub(crate) index: u64,
     pub(crate) to: u64,
-    pub(crate) location: WalLocation,
+    pub(crate) wal_location: WalLocation,
 }
 
-pub(crate) struct PendingWrite {
+pub(crate) struct PendingWalWrite {
     pub(crate) seq: u64,
-    pub(crate) since: Mono,
-    pub(crate) group: usize,
-    pub(crate) completion: Completion,
+    pub(crate) queued_at: Mono,
+    pub(crate) group_index: usize,
+    pub(crate) completion: WalCompletion,
 }
 
 /// The outgoing link to one peer, and the messages for it from this iteration.
 pub(crate) struct Peer {
     pub(crate) id: u64,
-    pub(crate) link: Link,
-    pub(crate) config: LinkConfig,
-    pub(crate) outbox: Vec<Envelope>,
+    pub(crate) link: PeerLink,
+    pub(crate) link_config: LinkConfig,
+    pub(crate) outbox: Vec<GroupMessage>,
     /// The largest queue size reported in a `QueueGrew` event.
     pub(crate) reported_queue_bytes: u64,
 }
@@ -131,40 +136,40 @@ pub(crate) struct Driver {
     pub(crate) host: Host,
     pub(crate) config: Config,
     pub(crate) me: u64,
-    pub(crate) plants: Plants,
+    pub(crate) injected_bugs: InjectedBugs,
     pub(crate) snapshot_thread: Thread,
-    pub(crate) inbox: Mailbox<Input>,
-    pub(crate) groups: Vec<Group>,
+    pub(crate) inbox: Mailbox<DriverInput>,
+    pub(crate) groups: Vec<RaftGroup>,
     /// Indices of the groups that may have work to process, without duplicates.
-    pub(crate) dirty: Vec<usize>,
-    pub(crate) is_dirty: Vec<bool>,
+    pub(crate) dirty_groups: Vec<usize>,
+    pub(crate) is_group_dirty: Vec<bool>,
     pub(crate) peers: Vec<Peer>,
     /// The ids of all hosts, including this one.
     pub(crate) host_ids: Vec<u64>,
-    pub(crate) layout: Layout,
-    pub(crate) pending_writes: VecDeque<PendingWrite>,
-    pub(crate) wal: Mailbox<Job>,
-    pub(crate) apply: Mailbox<ApplyJob>,
-    pub(crate) apply_jobs: Vec<ApplyJob>,
+    pub(crate) wal_layout: WalLayout,
+    pub(crate) pending_writes: VecDeque<PendingWalWrite>,
+    pub(crate) wal_mailbox: Mailbox<WalJob>,
+    pub(crate) apply_mailbox: Mailbox<ApplyJob>,
+    pub(crate) unsent_apply_jobs: Vec<ApplyJob>,
     /// Signals to the apply task that a read is waiting for it.
     pub(crate) readers_waiting: Arc<AtomicBool>,
     pub(crate) snapshot_jobs: Mailbox<SnapshotJob>,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     /// Whether snapshots may depend on earlier ones (incremental snapshots).
-    pub(crate) chained: bool,
-    pub(crate) ticks: Ticks,
+    pub(crate) uses_snapshot_chains: bool,
+    pub(crate) ticks: TickClock,
     /// The time of this iteration, read after its inputs were dequeued.
     pub(crate) now: Mono,
     /// Set during a graceful shutdown: the deadline after which the loop stops draining.
     pub(crate) shutdown_deadline: Option<Mono>,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) accept: Arc<Acceptor>,
+    pub(crate) shared: Arc<RaftShared>,
+    pub(crate) acceptor: Arc<PeerAcceptor>,
     /// The WAL writer task, joined when the loop exits.
-    pub(crate) writer: Option<Task>,
+    pub(crate) wal_writer_task: Option<Task>,
     /// The apply task, joined on a graceful shutdown.
-    pub(crate) applier: Option<Task>,
+    pub(crate) apply_task: Option<Task>,
     /// Tasks that are cancelled when the loop exits.
-    pub(crate) tasks: Vec<Task>,
+    pub(crate) background_tasks: Vec<Task>,
 }
 
 impl Driver {
@@ -176,8 +181,8 @@ impl Driver {
         let outcome = loop {
             alarm.set(self.ticks.wake_at.min(self.shutdown_deadline.unwrap_or(Mono::NEVER)));
             std::future::poll_fn(|cx| {
-                let arrived = inbox.poll_take(cx, &mut inputs).is_ready();
-                let expired = !arrived && alarm.poll_ring(cx).is_ready();
+                let arrived = inbox.poll_recv_all(cx, &mut inputs).is_ready();
+                let expired = !arrived && alarm.poll_wait(cx).is_ready();
                 if arrived || expired { Poll::Ready(()) } else { Poll::Pending }
             })
             .await;
@@ -193,10 +198,10 @@ impl Driver {
 
     /// Runs one iteration: delivers ticks, handles inputs and processes the results. Returns the
     /// fatal error, if any.
-    fn step(&mut self, inputs: &mut Vec<Input>) -> Option<io::Error> {
+    fn step(&mut self, inputs: &mut Vec<DriverInput>) -> Option<io::Error> {
         // Every decision in this iteration uses this timestamp, never a later one.
         self.now = self.host.now();
-        self.catch_up(self.now);
+        self.deliver_due_ticks(self.now);
         let failed = self.handle_inputs(self.now, inputs);
         self.check_disk_stall();
         self.process_groups();
@@ -207,14 +212,14 @@ impl Driver {
     fn check_disk_stall(&mut self) {
         for idx in 0..self.groups.len() {
             if self.groups[idx].check_disk_stall(&self.host, self.now) {
-                self.mark_dirty(idx);
+                self.mark_group_dirty(idx);
             }
         }
     }
 
-    pub(crate) fn mark_dirty(&mut self, idx: usize) {
-        if !std::mem::replace(&mut self.is_dirty[idx], true) {
-            self.dirty.push(idx);
+    pub(crate) fn mark_group_dirty(&mut self, idx: usize) {
+        if !std::mem::replace(&mut self.is_group_dirty[idx], true) {
+            self.dirty_groups.push(idx);
         }
     }
 
@@ -223,62 +228,64 @@ impl Driver {
     }
 
     /// Handles the queued inputs. Returns the fatal error, if any.
-    fn handle_inputs(&mut self, now: Mono, inputs: &mut Vec<Input>) -> Option<io::Error> {
+    fn handle_inputs(&mut self, now: Mono, inputs: &mut Vec<DriverInput>) -> Option<io::Error> {
         let mut failed = None;
         for input in inputs.drain(..) {
             match input {
-                Input::Message(Envelope { group, message }) => {
+                DriverInput::PeerMessage(GroupMessage { group, message }) => {
                     if let Some(idx) = self.group_index(group) {
                         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
                         self.groups[idx].step(&self.host, now, message);
-                        if is_snapshot && !self.groups[idx].has_snapshot() {
+                        if is_snapshot && !self.groups[idx].has_snapshot_to_install() {
                             self.replicas[&group].lock().restore_memory = None;
                         }
-                        self.mark_dirty(idx);
+                        self.mark_group_dirty(idx);
                     }
                 }
-                Input::Propose { group, context, data, reply } => {
+                DriverInput::Propose { group, context, data, reply } => {
                     if let Some(idx) = self.group_index(group) {
                         if self.shutdown_deadline.is_some() && self.groups[idx].is_leader() {
                             reply.respond(Err(ProposeError::Dropped));
                             continue;
                         }
-                        self.groups[idx].proposals.push((proposal(context, data), reply));
-                        self.mark_dirty(idx);
+                        self.groups[idx].new_proposals.push((proposal_entry(context, data), reply));
+                        self.mark_group_dirty(idx);
                     }
                 }
-                Input::Read { group, reply } => {
+                DriverInput::ReadBarrier { group, reply } => {
                     if let Some(idx) = self.group_index(group) {
-                        self.groups[idx].add_reader(now, reply);
-                        self.mark_dirty(idx);
+                        self.groups[idx].enqueue_read(now, reply);
+                        self.mark_group_dirty(idx);
                     }
                 }
-                Input::Transfer { group, to, reply } => {
+                DriverInput::TransferLeadership { group, to, reply } => {
                     if let Some(idx) = self.group_index(group) {
                         self.groups[idx].transfer_leadership(&self.host, to, reply);
-                        self.mark_dirty(idx);
+                        self.mark_group_dirty(idx);
                     }
                 }
-                Input::Change { group, target, reply } => {
-                    self.on_change_request(now, group, target, reply)
+                DriverInput::ChangeMembership { group, target, reply } => {
+                    self.on_membership_request(now, group, target, reply)
                 }
-                Input::Persisted(seq) => self.persisted(seq),
-                Input::Written(seq) => self.written(seq),
-                Input::Applied { group, index } => self.on_applied(group, index),
-                Input::SnapshotTaken(taken) => self.snapshot_taken(taken),
-                Input::SnapshotFailed { group } => {
+                DriverInput::WalPersisted(seq) => self.on_wal_persisted(seq),
+                DriverInput::WalWritten(seq) => self.on_wal_written(seq),
+                DriverInput::Applied { group, index } => self.on_applied(group, index),
+                DriverInput::SnapshotTaken(taken) => self.on_snapshot_taken(taken),
+                DriverInput::SnapshotFailed { group } => {
                     self.replicas[&group]
                         .lock()
                         .schedule_snapshot_retry(self.config.snapshot_every);
                 }
-                Input::SnapshotSent { group, to, index, ok } => {
-                    self.on_snapshot_sent(group, to, index, ok);
+                DriverInput::SnapshotSent { group, to, index, succeeded } => {
+                    self.on_snapshot_sent(group, to, index, succeeded);
                 }
-                Input::Unreachable(peer) => self.report_unreachable(peer),
-                Input::Failed(error) => failed = Some(error),
+                DriverInput::PeerUnreachable(peer) => self.report_unreachable(peer),
+                DriverInput::FatalError(error) => failed = Some(error),
                 // Pending requests cannot be applied on this node while the disk is full.
-                Input::DiskFull => self.groups.iter_mut().for_each(Group::fail_pending),
-                Input::Stop => self.begin_stop(now),
+                DriverInput::DiskFull => {
+                    self.groups.iter_mut().for_each(RaftGroup::fail_pending_requests)
+                }
+                DriverInput::Stop => self.begin_shutdown(now),
             }
         }
         failed
@@ -287,25 +294,31 @@ impl Driver {
     fn on_applied(&mut self, group: u32, index: u64) {
         let Some(idx) = self.group_index(group) else { return };
         let group = &mut self.groups[idx];
-        group.applied = group.applied.max(index);
+        group.applied_index = group.applied_index.max(index);
         group.advance_applied(index);
-        group.release_reads();
-        self.mark_dirty(idx);
+        group.complete_applied_reads();
+        self.mark_group_dirty(idx);
     }
 
-    fn on_change_request(&mut self, now: Mono, group: u32, target: Target, reply: ChangeReply) {
+    fn on_membership_request(
+        &mut self,
+        now: Mono,
+        group: u32,
+        target: TargetMembership,
+        reply: ChangeResponder,
+    ) {
         let Some(idx) = self.group_index(group) else { return };
         if self.shutdown_deadline.is_some() && self.groups[idx].is_leader() {
             return reply.respond(Err(ProposeError::Dropped));
         }
         self.groups[idx].change_membership(&self.host, now, (target, &self.host_ids), reply);
-        self.mark_dirty(idx);
+        self.mark_group_dirty(idx);
     }
 
     fn report_unreachable(&mut self, peer: u64) {
         for idx in 0..self.groups.len() {
-            self.groups[idx].raw.report_unreachable(peer);
-            self.mark_dirty(idx);
+            self.groups[idx].raw_node.report_unreachable(peer);
+            self.mark_group_dirty(idx);
         }
     }
 
@@ -315,21 +328,21 @@ impl Driver {
         let status = if ok { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         // raft-rs pauses replication to a follower until the snapshot's status is reported. etcd's
         // documentation of `ReportSnapshot` warns against forgetting this call.
-        if !self.plants.snapshot_never_reported {
-            self.groups[idx].raw.report_snapshot(to, status);
+        if !self.injected_bugs.snapshot_never_reported {
+            self.groups[idx].raw_node.report_snapshot(to, status);
         }
-        self.mark_dirty(idx);
+        self.mark_group_dirty(idx);
     }
 
     /// Processes all dirty groups, then passes the output to the transport, the WAL and the apply
     /// task.
     fn process_groups(&mut self) {
-        while let Some(idx) = self.dirty.pop() {
-            self.is_dirty[idx] = false;
-            self.groups[idx].propose(&self.host);
-            self.groups[idx].advance_change(&self.host, self.now);
+        while let Some(idx) = self.dirty_groups.pop() {
+            self.is_group_dirty[idx] = false;
+            self.groups[idx].append_new_proposals(&self.host);
+            self.groups[idx].advance_membership_change(&self.host, self.now);
             self.groups[idx].process_reads(&self.host, self.now);
-            self.groups[idx].report_waiters(&self.host);
+            self.groups[idx].report_waiter_growth(&self.host);
             self.process_ready(idx);
         }
         for idx in 0..self.peers.len() {
@@ -338,63 +351,67 @@ impl Driver {
                 continue;
             }
             let id = peer.id;
-            let offered = peer.link.offer(&mut peer.outbox);
-            if offered.queued > peer.reported_queue_bytes + QUEUE_REPORT_STEP {
-                peer.reported_queue_bytes = offered.queued;
-                self.host.emit(RaftEvent::QueueGrew { group: 0, to: id, bytes: offered.queued });
+            let offered = peer.link.send_or_queue(&mut peer.outbox);
+            if offered.queued_bytes > peer.reported_queue_bytes + QUEUE_REPORT_STEP_BYTES {
+                peer.reported_queue_bytes = offered.queued_bytes;
+                self.host.emit(RaftEvent::QueueGrew {
+                    group: 0,
+                    to: id,
+                    bytes: offered.queued_bytes,
+                });
             }
             if !offered.all_accepted {
                 self.report_unreachable(id);
             }
         }
         // `report_unreachable` creates no new work. It only reduces how much Raft sends ahead.
-        self.dirty.drain(..).for_each(|idx| self.is_dirty[idx] = false);
-        self.wal.push_all(&mut self.layout.jobs);
+        self.dirty_groups.drain(..).for_each(|idx| self.is_group_dirty[idx] = false);
+        self.wal_mailbox.push_all(&mut self.wal_layout.pending_jobs);
         // Store the flag before the inbox is polled again, so that no report from the apply task is
         // missed.
-        let readers_waiting = self.groups.iter().any(Group::has_readers);
+        let readers_waiting = self.groups.iter().any(RaftGroup::has_confirmed_reads);
         self.readers_waiting.store(readers_waiting, Ordering::SeqCst);
-        self.apply.push_all(&mut self.apply_jobs);
+        self.apply_mailbox.push_all(&mut self.unsent_apply_jobs);
         self.schedule_wakeup();
     }
 
     /// Queues a message, which goes to the transport at the end of this iteration.
     pub(crate) fn queue_message(&mut self, idx: usize, message: Message) {
         for copy in self.groups[idx].vote_requests_for_learners(&message) {
-            self.send(idx, copy);
+            self.route_message(idx, copy);
         }
-        self.send(idx, message);
+        self.route_message(idx, message);
     }
 
-    fn send(&mut self, idx: usize, mut message: Message) {
+    fn route_message(&mut self, idx: usize, mut message: Message) {
         let group = &mut self.groups[idx];
         if group.is_premature_resend(&message, self.now) {
             return;
         }
-        group.report_outgoing(&self.host, self.me, &message);
+        group.report_outgoing_vote(&self.host, self.me, &message);
         group.stamp_heartbeat(&self.host, self.now, &mut message);
         group.overstate_heartbeat_commit(&mut message);
         let Some(peer) = self.peers.iter_mut().find(|p| p.id == message.to) else { return };
         let group = group.id;
         if message.get_msg_type() != MessageType::MsgSnapshot {
             let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
-            if self.plants.neutral_heartbeat_twice && is_heartbeat {
-                peer.outbox.push(Envelope { group, message: message.clone() });
+            if self.injected_bugs.neutral_heartbeat_twice && is_heartbeat {
+                peer.outbox.push(GroupMessage { group, message: message.clone() });
             }
-            peer.outbox.push(Envelope { group, message });
+            peer.outbox.push(GroupMessage { group, message });
             return;
         }
         let outgoing = SnapshotSender {
             host: self.host.clone(),
-            addr: peer.config.addr.clone(),
+            peer_addr: peer.link_config.peer_addr.clone(),
             me: self.me,
-            cluster: peer.config.cluster,
+            cluster_hash: peer.link_config.cluster_hash,
             connect_timeout: self.config.dial_timeout,
             stall_timeout: self.config.snapshot_stall,
-            chained: self.chained,
+            may_have_deltas: self.uses_snapshot_chains,
             group,
             message,
-            inbox: self.inbox.clone(),
+            driver_inbox: self.inbox.clone(),
         };
         drop(self.snapshot_thread.spawn("raft_snapshot_send", outgoing.run()));
     }

@@ -5,7 +5,7 @@
 
 use std::any::Any;
 
-use host::unit::millis;
+use host::unit::show_millis;
 use host::{Event, Role};
 
 /// Returns the path of a WAL segment file.
@@ -14,19 +14,19 @@ pub fn wal_file(segment: u64) -> String {
 }
 
 /// Formats a bitset of member ids as a list of host names.
-fn format_ids(bits: u64) -> String {
+fn format_member_bitset(bits: u64) -> String {
     let ids = (1..=64_u64).filter(|id| bits >> (id - 1) & 1 == 1);
     ids.map(|id| format!("n{id}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats a group's membership for the timeline.
 fn format_membership(voters: u64, outgoing: u64, learners: u64) -> String {
-    let mut text = format_ids(voters);
+    let mut text = format_member_bitset(voters);
     if outgoing > 0 {
-        text += &format!(", joint with {}", format_ids(outgoing));
+        text += &format!(", joint with {}", format_member_bitset(outgoing));
     }
     if learners > 0 {
-        text += &format!("; learners {}", format_ids(learners));
+        text += &format!("; learners {}", format_member_bitset(learners));
     }
     text
 }
@@ -37,7 +37,7 @@ fn format_follower(leader: u64) -> String {
 }
 
 /// Returns the suffix that explains why a snapshot failed.
-fn failure_suffix(why: u64) -> &'static str {
+fn snapshot_failure_suffix(why: u64) -> &'static str {
     match why {
         1 => " (out of memory)",
         2 => " (disk full)",
@@ -115,7 +115,7 @@ events! {
     ElectionTimeout = "election_timeout" {
         /// Time since the last valid message from a leader, or since boot.
         silent_ns: u64,
-    } => Story, "no leader for {} ms", millis(*silent_ns);
+    } => Story, "no leader for {} ms", show_millis(*silent_ns);
     /// The node started a pre-vote, which does not start a new term.
     PreCandidate = "pre_candidate" {
         /// The node's current term.
@@ -234,7 +234,7 @@ events! {
         index: u64,
         /// Bytes to serialise.
         bytes: u64,
-    } => Story, "snapshot starts at index {index}, {}", host::human::bytes(*bytes);
+    } => Story, "snapshot starts at index {index}, {}", host::human::format_bytes(*bytes);
     /// The snapshot is durable, and the log that it covers can be removed.
     SnapshotFinished = "snapshot_finished" {
         /// The last index that the snapshot covers.
@@ -246,12 +246,12 @@ events! {
         /// The time from the start until serialisation finished. The rest of `took_ns` was spent
         /// writing to disk.
         serialized_ns: u64,
-    } => Story, "snapshot {index} durable after {} ms", millis(*took_ns);
+    } => Story, "snapshot {index} durable after {} ms", show_millis(*took_ns);
     /// The node failed to take a snapshot and will retry soon.
     SnapshotFailed = "snapshot_failed" {
         /// The cause: 1 = out of memory, 2 = disk full, 0 = other.
         why: u64,
-    } => Story, "snapshot failed{}", failure_suffix(*why);
+    } => Story, "snapshot failed{}", snapshot_failure_suffix(*why);
     /// There was not enough memory to restore a snapshot in one piece.
     RestoreFailed = "restore_failed" {
         /// The snapshot's index.
@@ -297,7 +297,7 @@ events! {
         late_ns: u64,
         /// The number of ticks missed during the delay.
         ticks: u64,
-    } => Story, "thread woke {} ms late, missed ticks: {ticks}", millis(*late_ns);
+    } => Story, "thread woke {} ms late, missed ticks: {ticks}", show_millis(*late_ns);
     /// The WAL started a new segment.
     WalRolled = "wal_rolled" {
         /// The new segment's number.
@@ -321,7 +321,7 @@ events! {
         term: u64,
         /// The expiry time, on the host's monotonic clock.
         until_ns: u64,
-    } => Fine, "lease until {} ms", millis(*until_ns);
+    } => Fine, "lease until {} ms", show_millis(*until_ns);
     /// The leader released its lease early, because it stepped down or is transferring leadership.
     LeaseEnded = "lease_ended" {
         /// The term it led.
@@ -335,7 +335,7 @@ events! {
         index: u64,
         /// The number of reads.
         reads: u64,
-    } => Fine, "{} at index {index} under its lease", host::human::counted(*reads, "reads");
+    } => Fine, "{} at index {index} under its lease", host::human::format_count(*reads, "reads");
     /// The leader started a leadership transfer.
     TransferStarted = "transfer_started" {
         /// The term it leads.
@@ -372,7 +372,7 @@ events! {
     DiskRoom = "disk_has_room" {
         /// How long the WAL waited.
         waited_ns: u64,
-    } => Story, "disk space available again after {} ms", millis(*waited_ns);
+    } => Story, "disk space available again after {} ms", show_millis(*waited_ns);
     /// The leader's disk has stalled while a majority committed entries that it lacks. The leader
     /// gives up leadership.
     DiskHangs = "disk_hangs" {
@@ -384,7 +384,7 @@ events! {
         hangs_ns: u64,
     } => Story,
         "disk has persisted up to index {persisted} of {committed} committed, stalled for {} ms",
-        millis(*hangs_ns);
+        show_millis(*hangs_ns);
     /// A WAL segment ended in an incomplete record, as after a power loss, and was truncated.
     TailCut = "tail_cut" {
         /// The segment.

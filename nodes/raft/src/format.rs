@@ -12,11 +12,11 @@ use std::fmt::Display;
 use std::io;
 
 /// The error text for data that has valid checksums but an unknown format.
-pub(crate) const UNKNOWN_FORMAT: &str = "another version of the program wrote it, in a format that this one \
+pub(crate) const UNKNOWN_FORMAT_MESSAGE: &str = "another version of the program wrote it, in a format that this one \
                                   does not read: run that version";
 
 /// Returns the error for intact data that another version wrote in an unknown format. `what` names
 /// the data.
-pub fn foreign(what: impl Display) -> io::Error {
-    io::Error::new(io::ErrorKind::Unsupported, format!("{what}: {UNKNOWN_FORMAT}"))
+pub fn unknown_format_error(what: impl Display) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, format!("{what}: {UNKNOWN_FORMAT_MESSAGE}"))
 }

@@ -29,24 +29,24 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, StateRole};
 
 use crate::ProposeError;
-use crate::apply::{ProposalReply, Waiter};
-use crate::config::{Config, Reads};
+use crate::apply::{PendingProposal, ProposalReply};
+use crate::config::{Config, ReadMode};
 use crate::event::RaftEvent;
-use crate::lease::{Lease, Promise};
+use crate::lease::{LeaderLease, LeasePromise};
 use crate::log::LogStore;
 use crate::members::Membership;
-use crate::plants::Plants;
+use crate::plants::InjectedBugs;
 use crate::responder::Responder;
-use abstention::Abstention;
+use abstention::VoteAbstention;
 use admission::ApplyingBatch;
 use early_send::EarlyVoteRequest;
-pub(crate) use members::ChangeReply;
-use members::{Change, Handover};
-use transfer::Transfer;
-pub(crate) use transfer::TransferReply;
+pub(crate) use members::ChangeResponder;
+use members::{PendingMembershipChange, RemovalHandover};
+use transfer::LeadershipTransfer;
+pub(crate) use transfer::TransferResponder;
 
 /// The callback of a read.
-pub(crate) type ReadReply = Responder<()>;
+pub(crate) type ReadResponder = Responder<()>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct RoleState {
@@ -56,16 +56,16 @@ struct RoleState {
 }
 
 /// One Raft group's state on this node.
-pub(crate) struct Group {
+pub(crate) struct RaftGroup {
     pub(crate) id: u32,
     config: Config,
-    pub(crate) raw: RawNode<LogStore>,
-    last_observed: RoleState,
-    /// The number of election timeouts sampled so far. `election_timeout` is the latest, in ticks.
+    pub(crate) raw_node: RawNode<LogStore>,
+    last_observed_role: RoleState,
+    /// The number of election timeouts sampled so far. `election_timeout_ticks` is the latest, in ticks.
     timeouts_sampled: u64,
-    election_timeout: usize,
+    election_timeout_ticks: usize,
     early_vote_request: EarlyVoteRequest,
-    abstention: Abstention,
+    abstention: VoteAbstention,
     /// The term in which this node voted for itself as the sole voter.
     sole_candidate_term: Option<u64>,
     /// The latest term known to be durable.
@@ -73,159 +73,163 @@ pub(crate) struct Group {
     /// The time of the last valid message from a leader, or of boot.
     last_leader_contact: Mono,
     /// The last time that this node was the leader.
-    last_led: Mono,
+    last_led_at: Mono,
     /// The latest term for which this node's vote for itself was emitted.
-    self_vote_term: u64,
-    pub(crate) committed: u64,
+    reported_self_vote_term: u64,
+    pub(crate) commit_index: u64,
     /// The last index applied to the state machine.
-    pub(crate) applied: u64,
+    pub(crate) applied_index: u64,
     /// The last index passed to the state machine, committed or not. Used by the injected bug
     /// `uncommitted_applied`.
-    last_dispatched: u64,
+    last_dispatched_index: u64,
     /// The commit index has advanced but is not in the WAL yet. The next batch will include it.
     pub(crate) commit_unwritten: bool,
     /// A peer's snapshot is being made durable. The group does not tick meanwhile.
-    pub(crate) installing: bool,
+    pub(crate) installing_snapshot: bool,
     /// The number of this group's WAL batches that have not completed.
-    pub(crate) pending_writes: u64,
+    pub(crate) pending_wal_batches: u64,
     /// The proposals received in this iteration of the loop.
-    pub(crate) proposals: Vec<(Entry, ProposalReply)>,
-    waiters: VecDeque<Waiter>,
-    /// Batches of proposals passed to the state machine but not applied yet. `applying_count` is
+    pub(crate) new_proposals: Vec<(Entry, ProposalReply)>,
+    commit_waiters: VecDeque<PendingProposal>,
+    /// Batches of proposals passed to the state machine but not applied yet. `applying_proposal_count` is
     /// the number of proposals in them.
-    applying: VecDeque<ApplyingBatch>,
-    applying_count: usize,
-    /// The size of the proposals in `waiters` and `applying`.
-    waiting_bytes: u64,
+    applying_batches: VecDeque<ApplyingBatch>,
+    applying_proposal_count: usize,
+    /// The size of the proposals in `commit_waiters` and `applying_batches`.
+    pending_proposal_bytes: u64,
     /// Reads for which no read index has been requested yet.
-    new_reads: Vec<ReadReply>,
+    new_reads: Vec<ReadResponder>,
     /// The arrival time of the oldest read in `new_reads`.
     new_reads_since: Mono,
     /// Reads waiting for a read index, as (request number, request time, callbacks).
-    unconfirmed_reads: VecDeque<(u64, Mono, Vec<ReadReply>)>,
-    last_read_request: u64,
+    unconfirmed_reads: VecDeque<(u64, Mono, Vec<ReadResponder>)>,
+    last_read_request_id: u64,
     /// The number of the last read index request that was confirmed, or abandoned when the term
     /// ended.
-    last_resolved_read_request: u64,
+    resolved_read_request_id: u64,
     /// Confirmed reads waiting for the state machine to reach their read index.
-    confirmed_reads: Vec<(u64, ReadReply)>,
+    confirmed_reads: Vec<(u64, ReadResponder)>,
     /// The highest count reported in a `WaitersGrew` event.
-    reported_waiters: usize,
+    reported_waiter_peak: usize,
     /// The (term, index, recipient) of the last `AppendAcked` event.
-    pub(crate) last_ack: (u64, u64, u64),
-    plants: Plants,
+    pub(crate) last_reported_ack: (u64, u64, u64),
+    injected_bugs: InjectedBugs,
     /// With `reads = "lease"`: this node's promise to the leader not to vote for another node.
-    promise: Option<Promise>,
+    lease_promise: Option<LeasePromise>,
     /// Whether this node has received a message from a leader since boot.
     has_seen_leader: bool,
     /// With `reads = "lease"`: the lease that this node holds while it is the leader.
-    lease: Option<Lease>,
+    lease: Option<LeaderLease>,
     /// The lease expiry last reported in a `LeaseHeld` event.
     reported_lease_expiry: Mono,
     /// The leadership transfer in progress.
-    transfer: Option<Transfer>,
+    leader_transfer: Option<LeadershipTransfer>,
     /// The membership currently in effect.
     pub(crate) membership: Membership,
     /// The membership change in progress, if it was requested from this leader.
-    change: Option<Change>,
+    pending_change: Option<PendingMembershipChange>,
     /// The progress of this leader's handover, if a membership change removes it from the voters.
-    handover: Option<Handover>,
-    deferral: Option<defer::Deferral>,
-    resend: resend::ResendTracker,
-    disk_stall: disk_stall::StallDetector,
+    removal_handover: Option<RemovalHandover>,
+    election_deferral: Option<defer::ElectionDeferral>,
+    resend_tracker: resend::ResendTracker,
+    disk_stall_detector: disk_stall::DiskStallDetector,
 }
 
-impl Group {
+impl RaftGroup {
     pub(crate) fn new(
         id: u32,
-        raw: RawNode<LogStore>,
+        raw_node: RawNode<LogStore>,
         config: &Config,
-        plants: Plants,
+        injected_bugs: InjectedBugs,
         now: Mono,
-    ) -> Group {
-        let promise = Promise::new(config.tick, config.election_ticks().0);
-        let promise = (config.reads == Reads::Lease).then_some(promise);
-        let lease = promise.map(|p| Lease::new(raw.raft.id, p, config.lease_drift));
-        let last_observed =
-            RoleState { term: raw.raft.term, role: raw.raft.state, leader: raw.raft.leader_id };
-        let committed = raw.raft.raft_log.committed;
-        let applied = raw.raft.raft_log.applied;
-        Group {
+    ) -> RaftGroup {
+        let promise = LeasePromise::new(config.tick, config.election_tick_range().0);
+        let lease_promise = (config.reads == ReadMode::Lease).then_some(promise);
+        let lease =
+            lease_promise.map(|p| LeaderLease::new(raw_node.raft.id, p, config.lease_drift));
+        let last_observed_role = RoleState {
+            term: raw_node.raft.term,
+            role: raw_node.raft.state,
+            leader: raw_node.raft.leader_id,
+        };
+        let commit_index = raw_node.raft.raft_log.committed;
+        let applied_index = raw_node.raft.raft_log.applied;
+        RaftGroup {
             id,
             config: config.clone(),
-            abstention: Abstention::new(config, &raw),
-            raw,
-            last_observed,
+            abstention: VoteAbstention::new(config, &raw_node),
+            raw_node,
+            last_observed_role,
             timeouts_sampled: 0,
-            election_timeout: 0,
+            election_timeout_ticks: 0,
             durable_term: 0,
             early_vote_request: EarlyVoteRequest::default(),
             sole_candidate_term: None,
             last_leader_contact: now,
-            last_led: now,
-            self_vote_term: 0,
-            committed,
-            applied,
-            last_dispatched: applied,
+            last_led_at: now,
+            reported_self_vote_term: 0,
+            commit_index,
+            applied_index,
+            last_dispatched_index: applied_index,
             commit_unwritten: false,
-            installing: false,
-            pending_writes: 0,
-            proposals: Vec::new(),
-            waiters: VecDeque::new(),
-            applying: VecDeque::new(),
-            applying_count: 0,
-            waiting_bytes: 0,
+            installing_snapshot: false,
+            pending_wal_batches: 0,
+            new_proposals: Vec::new(),
+            commit_waiters: VecDeque::new(),
+            applying_batches: VecDeque::new(),
+            applying_proposal_count: 0,
+            pending_proposal_bytes: 0,
             new_reads: Vec::new(),
             new_reads_since: now,
             unconfirmed_reads: VecDeque::new(),
-            last_read_request: 0,
-            last_resolved_read_request: 0,
+            last_read_request_id: 0,
+            resolved_read_request_id: 0,
             confirmed_reads: Vec::new(),
-            reported_waiters: 0,
-            last_ack: (0, 0, 0),
-            plants,
-            promise,
+            reported_waiter_peak: 0,
+            last_reported_ack: (0, 0, 0),
+            injected_bugs,
+            lease_promise,
             has_seen_leader: false,
             lease,
             reported_lease_expiry: Mono(0),
-            transfer: None,
+            leader_transfer: None,
             membership: Membership::default(),
-            change: None,
-            handover: None,
-            deferral: None,
-            resend: resend::ResendTracker::new(config.append_timeout),
-            disk_stall: disk_stall::StallDetector::new(config.disk_stall_timeout()),
+            pending_change: None,
+            removal_handover: None,
+            election_deferral: None,
+            resend_tracker: resend::ResendTracker::new(config.append_timeout),
+            disk_stall_detector: disk_stall::DiskStallDetector::new(config.disk_stall_timeout()),
         }
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.raw.raft.state == StateRole::Leader
+        self.raw_node.raft.state == StateRole::Leader
     }
 
     /// Returns whether the next Ready will install a peer's snapshot.
-    pub(crate) fn has_snapshot(&self) -> bool {
-        self.raw.raft.raft_log.unstable.snapshot.is_some()
+    pub(crate) fn has_snapshot_to_install(&self) -> bool {
+        self.raw_node.raft.raft_log.unstable.snapshot.is_some()
     }
 
     /// Returns the leader's id, or 0 if unknown. A non-member returns 0, because it no longer
     /// receives updates and must not redirect clients to a stale leader.
     pub(crate) fn leader(&self) -> u64 {
-        let raft = &self.raw.raft;
-        if self.membership.belongs(raft.id) { raft.leader_id } else { 0 }
+        let raft = &self.raw_node.raft;
+        if self.membership.is_member(raft.id) { raft.leader_id } else { 0 }
     }
 
     /// Samples the next election timeout.
     pub(crate) fn resample_election_timeout(&mut self, host: &Host) {
-        let (min, max) = self.config.election_ticks();
+        let (min, max) = self.config.election_tick_range();
         let key = u64::from(self.id) << 32 | self.timeouts_sampled;
         self.timeouts_sampled += 1;
-        self.election_timeout = (min + host.rng("election", key).below(max - min)) as usize;
-        self.raw.raft.set_randomized_election_timeout(self.election_timeout);
+        self.election_timeout_ticks = (min + host.rng("election", key).below(max - min)) as usize;
+        self.raw_node.raft.set_randomized_election_timeout(self.election_timeout_ticks);
     }
 
     /// Returns the number of ticks until the next timer expires.
     pub(crate) fn ticks_until_timeout(&self) -> u64 {
-        let raft = &self.raw.raft;
+        let raft = &self.raw_node.raft;
         let ticks = if self.is_leader() {
             let heartbeat = raft.heartbeat_timeout().saturating_sub(raft.heartbeat_elapsed());
             let quorum = raft.election_timeout().saturating_sub(raft.election_elapsed);
@@ -241,32 +245,33 @@ impl Group {
 
     /// Advances the group by one tick. Returns true if there may be work to process.
     pub(crate) fn tick(&mut self, host: &Host, now: Mono) -> bool {
-        if self.is_paused()
+        if self.is_ticking_paused()
             || self.is_stuck_candidate()
             || self.is_catching_up()
-            || self.is_deferring(now)
+            || self.is_deferring_election(now)
         {
             return false;
         }
         if self.handle_sole_voter_timeout(host, now) {
             return true;
         }
-        let old_role = self.raw.raft.state;
+        let old_role = self.raw_node.raft.state;
         if old_role == StateRole::Leader {
-            self.last_led = now;
+            self.last_led_at = now;
         }
-        let ready = self.raw.tick();
-        self.check_transfer();
+        let ready = self.raw_node.tick();
+        self.check_transfer_outcome();
         if !ready {
             return false;
         }
-        if old_role == StateRole::Follower && self.raw.raft.state != StateRole::Follower {
+        if old_role == StateRole::Follower && self.raw_node.raft.state != StateRole::Follower {
             let silent_ns =
-                host::unit::nanos(now.since(self.last_leader_contact.max(self.last_led)));
+                host::unit::nanos(now.since(self.last_leader_contact.max(self.last_led_at)));
             host.emit(RaftEvent::ElectionTimeout { group: self.id, silent_ns });
         }
-        let repeated_campaign = old_role == self.raw.raft.state && old_role != StateRole::Leader;
-        self.observe_role(host, repeated_campaign);
+        let repeated_campaign =
+            old_role == self.raw_node.raft.state && old_role != StateRole::Leader;
+        self.handle_role_change(host, repeated_campaign);
         true
     }
 
@@ -283,80 +288,84 @@ impl Group {
         let ignore = self.promise_forbids_vote(now, &message)
             || self.is_non_member_vote_request(now, &message);
         self.renew_promise_on_request(now, &message);
-        if ignore || (self.installing && is_timeout_now) || self.inject_incoming_bugs(&mut message)
+        if ignore
+            || (self.installing_snapshot && is_timeout_now)
+            || self.inject_incoming_bugs(&mut message)
         {
             return;
         }
         if self.handle_sole_voter_timeout_now(host, &message) {
             return;
         }
-        if self.plants.vote_withheld && self.has_seen_leader && is_vote_request(&message) {
+        if self.injected_bugs.vote_withheld && self.has_seen_leader && is_vote_request(&message) {
             return;
         }
         self.report_repeated_append(host, &message);
-        self.consider_deferring(now, &message);
+        self.maybe_defer_election(now, &message);
         let term_notice = self.stale_term_response(&message);
         self.count_learner_as_voter(&mut message);
         self.handle_incoming_stamp(host, now, &mut message);
         let from = message.from;
         let term = message.term;
         let from_leader = matches!(message.get_msg_type(), MsgAppend | MsgHeartbeat | MsgSnapshot);
-        let elapsed = self.elapsed_to_restore(&message);
+        let elapsed = self.election_ticks_to_restore(&message);
         let timer = self.save_election_timer(&message);
         let rejection = self.reject_lost_commit(&mut message);
         self.reset_progress_if_log_lost(&message);
         let summary = (message.get_msg_type(), message.commit, message.reject);
         // The possible errors are a message from an unknown peer and a dropped proposal. Neither
         // needs a response here.
-        let _ = self.raw.step(message);
+        let _ = self.raw_node.step(message);
         self.inject_commit_bugs(from, term, summary);
-        self.raw.raft.msgs.extend(rejection.into_iter().chain(term_notice));
-        if from_leader && self.raw.raft.term == term && self.raw.raft.leader_id == from {
+        self.raw_node.raft.msgs.extend(rejection.into_iter().chain(term_notice));
+        if from_leader && self.raw_node.raft.term == term && self.raw_node.raft.leader_id == from {
             (self.last_leader_contact, self.has_seen_leader) = (now, true);
         }
         if let Some(elapsed) = elapsed {
-            self.raw.raft.election_elapsed = elapsed;
+            self.raw_node.raft.election_elapsed = elapsed;
         }
-        self.observe_role(host, false);
+        self.handle_role_change(host, false);
         self.restore_election_timer(timer);
     }
 
     /// Emits `AppendRepeated` if `append_timeout` is set and a leader resends entries that this
     /// node knows to be committed.
     fn report_repeated_append(&self, host: &Host, message: &Message) {
-        let term = self.raw.raft.term;
-        let committed = self.raw.raft.raft_log.committed;
+        let term = self.raw_node.raft.term;
+        let committed = self.raw_node.raft.raft_log.committed;
         let last = message.entries.last().filter(|last| last.index <= committed);
-        if let Some(last) = last.filter(|_| message.term >= term && self.resend.is_enabled()) {
+        if let Some(last) =
+            last.filter(|_| message.term >= term && self.resend_tracker.is_enabled())
+        {
             host.emit(RaftEvent::AppendRepeated { group: self.id, last: last.index, committed });
         }
     }
 
     /// Injected bug `heartbeat_resets_nothing`: for a heartbeat from the known leader, returns the
     /// elapsed election ticks so that the caller can undo the timer reset.
-    fn elapsed_to_restore(&self, message: &Message) -> Option<usize> {
-        let raft = &self.raw.raft;
+    fn election_ticks_to_restore(&self, message: &Message) -> Option<usize> {
+        let raft = &self.raw_node.raft;
         let is_leader_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat
             && (message.term, message.from) == (raft.term, raft.leader_id);
-        (self.plants.heartbeat_resets_nothing && is_leader_heartbeat)
+        (self.injected_bugs.heartbeat_resets_nothing && is_leader_heartbeat)
             .then_some(raft.election_elapsed)
     }
 
     /// Makes the election timeout deterministic again, and handles and reports any change of term,
     /// role or leader. `repeated_campaign` marks a campaign that changed neither term nor role.
-    pub(crate) fn observe_role(&mut self, host: &Host, repeated_campaign: bool) {
-        let raft = &self.raw.raft;
+    pub(crate) fn handle_role_change(&mut self, host: &Host, repeated_campaign: bool) {
+        let raft = &self.raw_node.raft;
         let current = RoleState { term: raft.term, role: raft.state, leader: raft.leader_id };
-        if current == self.last_observed && !repeated_campaign {
-            if raft.randomized_election_timeout() != self.election_timeout {
-                self.raw.raft.set_randomized_election_timeout(self.election_timeout);
+        if current == self.last_observed_role && !repeated_campaign {
+            if raft.randomized_election_timeout() != self.election_timeout_ticks {
+                self.raw_node.raft.set_randomized_election_timeout(self.election_timeout_ticks);
             }
             return;
         }
-        let before = std::mem::replace(&mut self.last_observed, current);
+        let before = std::mem::replace(&mut self.last_observed_role, current);
         self.resample_election_timeout(host);
         self.update_lease_for_role(host, before.role, before.term);
-        self.check_transfer();
+        self.check_transfer_outcome();
         let group = self.id;
         let term = current.term;
         let campaigned = current.role == StateRole::Candidate
@@ -371,24 +380,25 @@ impl Group {
                 host.emit(RaftEvent::Follower { group, term, leader: current.leader });
             }
             StateRole::Leader => {
-                let log = self.raw.store();
-                let last = log.position_at(log.last()).expect("the last entry is in the log");
+                let log = self.raw_node.store();
+                let last =
+                    log.position_at(log.last_entry_index()).expect("the last entry is in the log");
                 let last_index = last.index;
                 let last_term = last.term;
-                let chain = last.chain;
+                let chain = last.chain_hash;
                 host.emit(RaftEvent::Leader { group, term, last_index, last_term, chain });
-                self.restamp_old_entries();
+                self.rewrite_old_entry_terms();
             }
         }
         if before.role == StateRole::Leader && current.role != StateRole::Leader {
-            self.change = None;
+            self.pending_change = None;
             self.redirect_reads(current.leader);
             self.fail_pending_if_disk_stalled();
         }
     }
 
     /// Emits the events for a message that is being passed to the transport.
-    pub(crate) fn report_outgoing(&mut self, host: &Host, me: u64, message: &Message) {
+    pub(crate) fn report_outgoing_vote(&mut self, host: &Host, me: u64, message: &Message) {
         let group = self.id;
         let term = message.term;
         match message.get_msg_type() {
@@ -396,9 +406,9 @@ impl Group {
                 host.emit(RaftEvent::VoteGranted { group, term, to: message.to });
             }
             MessageType::MsgRequestVote
-                if self.self_vote_term < term && !self.early_vote_request.is_pending() =>
+                if self.reported_self_vote_term < term && !self.early_vote_request.is_pending() =>
             {
-                self.self_vote_term = term;
+                self.reported_self_vote_term = term;
                 host.emit(RaftEvent::VoteGranted { group, term, to: me });
             }
             _ => {}
@@ -406,18 +416,19 @@ impl Group {
     }
 
     /// Appends this iteration's proposals to the log, using one Raft message.
-    pub(crate) fn propose(&mut self, host: &Host) {
-        if self.proposals.is_empty() {
+    pub(crate) fn append_new_proposals(&mut self, host: &Host) {
+        if self.new_proposals.is_empty() {
             return;
         }
-        let capacity = if self.is_leader() { self.admissible_count() } else { usize::MAX };
-        for (_, reply) in self.proposals.drain(capacity.min(self.proposals.len())..) {
+        let capacity = if self.is_leader() { self.admissible_proposal_count() } else { usize::MAX };
+        for (_, reply) in self.new_proposals.drain(capacity.min(self.new_proposals.len())..) {
             reply.respond(Err(ProposeError::Dropped));
         }
         if capacity == 0 {
             return;
         }
-        let (entries, replies): (Vec<Entry>, Vec<ProposalReply>) = self.proposals.drain(..).unzip();
+        let (entries, replies): (Vec<Entry>, Vec<ProposalReply>) =
+            self.new_proposals.drain(..).unzip();
         if !self.is_leader() {
             let leader = self.leader();
             for reply in replies {
@@ -425,41 +436,46 @@ impl Group {
             }
             return;
         }
-        let sizes: Vec<u64> = entries.iter().map(admission::size_of).collect();
+        let sizes: Vec<u64> = entries.iter().map(admission::proposal_size).collect();
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
-        message.from = self.raw.raft.id;
+        message.from = self.raw_node.raft.id;
         message.set_entries(entries.into());
-        let term = self.raw.raft.term;
-        let accepted = self.raw.step(message).is_ok();
+        let term = self.raw_node.raft.term;
+        let accepted = self.raw_node.step(message).is_ok();
         if accepted {
-            let last = self.raw.raft.raft_log.last_index();
+            let last = self.raw_node.raft.raft_log.last_index();
             let first = last + 1 - replies.len() as u64;
-            self.waiting_bytes += sizes.iter().sum::<u64>();
-            let waiter = |((index, reply), bytes)| Waiter { index, term, bytes, reply };
-            self.waiters.extend((first..).zip(replies).zip(sizes).map(waiter));
+            self.pending_proposal_bytes += sizes.iter().sum::<u64>();
+            let waiter =
+                |((index, reply), size_bytes)| PendingProposal { index, term, size_bytes, reply };
+            self.commit_waiters.extend((first..).zip(replies).zip(sizes).map(waiter));
         } else {
             // Raft accepts all entries of a message or none, so none of these is in any log.
             replies.into_iter().for_each(|reply| reply.respond(Err(ProposeError::Dropped)));
         }
-        self.observe_role(host, false);
+        self.handle_role_change(host, false);
     }
 
     /// Returns whether any proposal is waiting to be committed.
-    pub(crate) fn has_waiters(&self) -> bool {
-        !self.waiters.is_empty()
+    pub(crate) fn has_commit_waiters(&self) -> bool {
+        !self.commit_waiters.is_empty()
     }
 
     /// Removes and returns the waiters for entries up to `index`, in order.
-    pub(crate) fn take_waiters_up_to(&mut self, index: u64) -> Vec<Waiter> {
-        let n = self.waiters.partition_point(|w| w.index <= index);
+    pub(crate) fn take_waiters_up_to(&mut self, index: u64) -> Vec<PendingProposal> {
+        let n = self.commit_waiters.partition_point(|w| w.index <= index);
         if n == 0 {
             return Vec::new();
         }
-        let bytes = self.waiters.range(..n).map(|waiter| waiter.bytes).sum();
-        self.applying.push_back(ApplyingBatch { index, count: n, bytes });
-        self.applying_count += n;
-        self.waiters.drain(..n).collect()
+        let bytes = self.commit_waiters.range(..n).map(|waiter| waiter.size_bytes).sum();
+        self.applying_batches.push_back(ApplyingBatch {
+            last_index: index,
+            proposal_count: n,
+            bytes,
+        });
+        self.applying_proposal_count += n;
+        self.commit_waiters.drain(..n).collect()
     }
 
     /// Fails the local proposals that entries of `term` overwrote from index `first` on. Their
@@ -467,22 +483,25 @@ impl Group {
     /// them (figure 8 of the Raft paper). Only the entry *applied* at an index settles the outcome,
     /// and this node does not keep the waiters that long.
     pub(crate) fn fail_overwritten_waiters(&mut self, first: u64, term: u64) {
-        if self.plants.answer_by_index_alone {
+        if self.injected_bugs.answer_by_index_alone {
             return;
         }
-        while self.waiters.back().is_some_and(|w| w.index >= first && w.term < term) {
-            let waiter = self.waiters.pop_back().expect("checked by the loop condition");
-            self.waiting_bytes -= waiter.bytes;
+        while self.commit_waiters.back().is_some_and(|w| w.index >= first && w.term < term) {
+            let waiter = self.commit_waiters.pop_back().expect("checked by the loop condition");
+            self.pending_proposal_bytes -= waiter.size_bytes;
             waiter.reply.respond(Err(ProposeError::Stopped));
         }
     }
 
     /// Emits `Replaced` if appending at index `first` overwrites existing entries.
-    pub(crate) fn report_replaced(&self, host: &Host, first: u64) {
-        let log = self.raw.store();
-        if let Some(end) = (first <= log.last()).then(|| log.position_at(log.last())).flatten() {
+    pub(crate) fn report_replaced_entries(&self, host: &Host, first: u64) {
+        let log = self.raw_node.store();
+        if let Some(end) = (first <= log.last_entry_index())
+            .then(|| log.position_at(log.last_entry_index()))
+            .flatten()
+        {
             let group = self.id;
-            let term = self.raw.raft.term;
+            let term = self.raw_node.raft.term;
             let last = end.index;
             let last_term = end.term;
             host.emit(RaftEvent::Replaced { group, term, first, last, last_term });
@@ -491,10 +510,10 @@ impl Group {
 
     /// Advances Raft's applied index to `index`, capped at the committed and persisted indices.
     pub(crate) fn advance_applied(&mut self, index: u64) {
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raw_node.raft.raft_log;
         let capped = index.min(log.committed).min(log.persisted);
         if capped > log.applied {
-            self.raw.advance_apply_to(capped);
+            self.raw_node.advance_apply_to(capped);
         }
     }
 }
@@ -505,7 +524,7 @@ fn is_vote_request(message: &Message) -> bool {
 }
 
 /// Builds the log entry for a proposal.
-pub(crate) fn proposal(context: Bytes, data: Bytes) -> Entry {
+pub(crate) fn proposal_entry(context: Bytes, data: Bytes) -> Entry {
     let mut entry = Entry::default();
     (entry.context, entry.data) = (context, data);
     entry

@@ -64,23 +64,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
-pub use apply::{Settling, StateMachine, Stateless};
+pub use apply::{StateMachine, StateMachineFuture, Stateless};
 pub use boot::start;
-pub use chain::{GENESIS, chain};
-pub use config::{Config, NodeConfig, Own};
-pub use format::foreign;
+pub use chain::{EMPTY_LOG_HASH, extend_chain_hash};
+pub use config::{AppSettings, Config, NodeConfig};
+pub use format::unknown_format_error;
 pub use plants::PLANTS;
-pub use snapshot::file::Image;
+pub use snapshot::file::SnapshotImage;
 
-use driver::Input;
+use driver::DriverInput;
 use mailbox::Mailbox;
-use members::{Changed, Membership, Target};
+use members::{Membership, MembershipOutcome, TargetMembership};
 use responder::Responder;
 
 /// The maximum size of a proposal's body, in bytes.
-pub const MAX_BODY: usize = transport::codec::MAX_BODY;
+pub const MAX_BODY: usize = transport::codec::MAX_ENTRY_BODY_BYTES;
 /// The maximum size of a proposal's context, in bytes.
-pub const MAX_CONTEXT: usize = wal::codec::MAX_CONTEXT - chain::CRC_PREFIX_LEN;
+pub const MAX_CONTEXT: usize = wal::codec::MAX_RECORD_CONTEXT_LEN - chain::CRC_PREFIX_LEN;
 
 /// The result of a proposal that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,37 +123,48 @@ impl fmt::Display for ProposeError {
 impl std::error::Error for ProposeError {}
 
 /// State shared between the consensus loop and the `Raft` handles.
-pub(crate) struct Shared {
-    inbox: Mailbox<Input>,
-    groups: Vec<u32>,
+pub(crate) struct RaftShared {
+    inbox: Mailbox<DriverInput>,
+    group_ids: Vec<u32>,
     /// The known leader of each group, or 0.
     leaders: Vec<AtomicU64>,
     /// The membership of each group, as known to this node.
-    members: Mutex<Vec<Membership>>,
-    outcome: Mutex<Option<Result<(), (io::ErrorKind, String)>>>,
-    ended: Notify,
+    memberships: Mutex<Vec<Membership>>,
+    exit_result: Mutex<Option<Result<(), (io::ErrorKind, String)>>>,
+    exit_notify: Notify,
 }
 
-impl Shared {
-    pub(crate) fn new(inbox: Mailbox<Input>, groups: Vec<u32>, members: Vec<Membership>) -> Shared {
-        let leaders = groups.iter().map(|_| AtomicU64::new(0)).collect();
-        let members = Mutex::new(members);
-        let outcome = Mutex::new(None);
-        Shared { inbox, groups, leaders, members, outcome, ended: Notify::new() }
+impl RaftShared {
+    pub(crate) fn new(
+        inbox: Mailbox<DriverInput>,
+        group_ids: Vec<u32>,
+        members: Vec<Membership>,
+    ) -> RaftShared {
+        let leaders = group_ids.iter().map(|_| AtomicU64::new(0)).collect();
+        let memberships = Mutex::new(members);
+        let exit_result = Mutex::new(None);
+        RaftShared {
+            inbox,
+            group_ids,
+            leaders,
+            memberships,
+            exit_result,
+            exit_notify: Notify::new(),
+        }
     }
 
-    pub(crate) fn set_members(&self, idx: usize, membership: &Membership) {
-        self.members.lock()[idx] = membership.clone();
+    pub(crate) fn set_membership(&self, idx: usize, membership: &Membership) {
+        self.memberships.lock()[idx] = membership.clone();
     }
 
     pub(crate) fn set_leader(&self, idx: usize, leader: u64) {
         self.leaders[idx].store(leader, Ordering::Relaxed);
     }
 
-    pub(crate) fn finish(&self, outcome: io::Result<()>) {
+    pub(crate) fn publish_exit_result(&self, outcome: io::Result<()>) {
         let cloneable = outcome.map_err(|e| (e.kind(), e.to_string()));
-        *self.outcome.lock() = Some(cloneable);
-        self.ended.notify_waiters();
+        *self.exit_result.lock() = Some(cloneable);
+        self.exit_notify.notify_waiters();
     }
 }
 
@@ -170,11 +181,11 @@ fn callback_and_future<T: Send + 'static>() -> (
 /// A handle to a running Raft node. Clones refer to the same node.
 #[derive(Clone)]
 pub struct Raft {
-    shared: Arc<Shared>,
+    shared: Arc<RaftShared>,
 }
 
 impl Raft {
-    pub(crate) fn new(shared: Arc<Shared>) -> Raft {
+    pub(crate) fn new(shared: Arc<RaftShared>) -> Raft {
         Raft { shared }
     }
 
@@ -189,19 +200,19 @@ impl Raft {
         data: Bytes,
     ) -> impl Future<Output = Result<Applied, ProposeError>> + Send + use<> {
         let (reply, outcome) = callback_and_future();
-        let data_crc = host::crc::of(&data);
+        let data_crc = host::crc::checksum(&data);
         self.propose_with(group, context, data, data_crc, reply);
         outcome
     }
 
     /// Queues a request for `group`, or fails it with `Dropped` if there is no such group.
-    fn submit<T>(
+    fn submit_request<T>(
         &self,
         group: u32,
         reply: impl FnOnce(Result<T, ProposeError>) + Send + 'static,
-        input: impl FnOnce(Responder<T>) -> Input,
+        input: impl FnOnce(Responder<T>) -> DriverInput,
     ) {
-        match self.shared.groups.binary_search(&group) {
+        match self.shared.group_ids.binary_search(&group) {
             Ok(_) => drop(self.shared.inbox.push(input(Responder::new(reply)))),
             Err(_) => reply(Err(ProposeError::Dropped)),
         }
@@ -222,8 +233,13 @@ impl Raft {
         if context.len() > MAX_CONTEXT || data.len() > MAX_BODY {
             return reply(Err(ProposeError::Dropped));
         }
-        let context = chain::prefix_crc(context, data_crc);
-        self.submit(group, reply, |reply| Input::Propose { group, context, data, reply });
+        let context = chain::prefix_with_crc(context, data_crc);
+        self.submit_request(group, reply, |reply| DriverInput::Propose {
+            group,
+            context,
+            data,
+            reply,
+        });
     }
 
     /// Waits until this node's state machine has applied every write that any node acknowledged
@@ -244,7 +260,7 @@ impl Raft {
         group: u32,
         reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
     ) {
-        self.submit(group, reply, |reply| Input::Read { group, reply });
+        self.submit_request(group, reply, |reply| DriverInput::ReadBarrier { group, reply });
     }
 
     /// Transfers leadership of the group to member `to`. Completes when this node learns of another
@@ -271,43 +287,72 @@ impl Raft {
         to: u64,
         reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
     ) {
-        self.submit(group, reply, |reply| Input::Transfer { group, to, reply });
+        self.submit_request(group, reply, |reply| DriverInput::TransferLeadership {
+            group,
+            to,
+            reply,
+        });
     }
 
     /// Changes the group's membership to `target`. Completes when the change has taken effect or
     /// has definitely failed. `Dropped` means that the change was not started and can be retried.
     /// `Stopped` means that it may still complete.
-    pub fn change(
+    pub fn change_membership(
         &self,
         group: u32,
-        target: Target,
-    ) -> impl Future<Output = Result<Changed, ProposeError>> + Send + use<> {
+        target: TargetMembership,
+    ) -> impl Future<Output = Result<MembershipOutcome, ProposeError>> + Send + use<> {
         let (reply, outcome) = callback_and_future();
-        self.change_with(group, target, reply);
+        self.change_membership_with(group, target, reply);
         outcome
     }
 
-    /// Like `change`, but with a callback.
+    /// The released name of [`Self::change_membership`].
+    #[doc(hidden)]
+    pub fn change(
+        &self,
+        group: u32,
+        target: TargetMembership,
+    ) -> impl Future<Output = Result<MembershipOutcome, ProposeError>> + Send + use<> {
+        self.change_membership(group, target)
+    }
+
+    /// Like `change_membership`, but with a callback.
+    pub fn change_membership_with(
+        &self,
+        group: u32,
+        target: TargetMembership,
+        reply: impl FnOnce(Result<MembershipOutcome, ProposeError>) + Send + 'static,
+    ) {
+        self.submit_request(group, reply, |reply| DriverInput::ChangeMembership {
+            group,
+            target,
+            reply,
+        });
+    }
+
+    /// The released name of [`Self::change_membership_with`].
+    #[doc(hidden)]
     pub fn change_with(
         &self,
         group: u32,
-        target: Target,
-        reply: impl FnOnce(Result<Changed, ProposeError>) + Send + 'static,
+        target: TargetMembership,
+        reply: impl FnOnce(Result<MembershipOutcome, ProposeError>) + Send + 'static,
     ) {
-        self.submit(group, reply, |reply| Input::Change { group, target, reply });
+        self.change_membership_with(group, target, reply)
     }
 
     /// Returns the group's membership as known to this node. It is empty if there is no such group.
     pub fn membership(&self, group: u32) -> Membership {
-        match self.shared.groups.binary_search(&group) {
-            Ok(idx) => self.shared.members.lock()[idx].clone(),
+        match self.shared.group_ids.binary_search(&group) {
+            Ok(idx) => self.shared.memberships.lock()[idx].clone(),
             Err(_) => Membership::default(),
         }
     }
 
     /// Returns the group's leader as known to this node, or 0 if unknown.
     pub fn leader(&self, group: u32) -> u64 {
-        match self.shared.groups.binary_search(&group) {
+        match self.shared.group_ids.binary_search(&group) {
             Ok(idx) => self.shared.leaders[idx].load(Ordering::Relaxed),
             Err(_) => 0,
         }
@@ -318,15 +363,15 @@ impl Raft {
     /// everything acknowledged is durable and all tasks have exited. The wait for the disk has no
     /// timeout.
     pub async fn stop(&self) -> io::Result<()> {
-        let _ = self.shared.inbox.push(Input::Stop);
+        let _ = self.shared.inbox.push(DriverInput::Stop);
         self.ended().await
     }
 
     /// Waits until the consensus loop has exited, either after a shutdown or with a disk error.
     pub async fn ended(&self) -> io::Result<()> {
         loop {
-            let notified = self.shared.ended.notified();
-            let outcome = self.shared.outcome.lock().clone();
+            let notified = self.shared.exit_notify.notified();
+            let outcome = self.shared.exit_result.lock().clone();
             match outcome {
                 Some(outcome) => {
                     return outcome.map_err(|(kind, text)| io::Error::new(kind, text));
@@ -336,3 +381,17 @@ impl Raft {
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::AppSettings as Own;
+#[doc(hidden)]
+pub use self::EMPTY_LOG_HASH as GENESIS;
+#[doc(hidden)]
+pub use self::SnapshotImage as Image;
+#[doc(hidden)]
+pub use self::StateMachineFuture as Settling;
+#[doc(hidden)]
+pub use self::extend_chain_hash as chain;
+#[doc(hidden)]
+pub use self::unknown_format_error as foreign;

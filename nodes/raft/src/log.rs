@@ -10,22 +10,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
-use crate::chain::{GENESIS, chain_entry};
-use crate::members::is_change;
+use crate::chain::{EMPTY_LOG_HASH, chain_hash_after};
+use crate::members::is_conf_change;
 
 /// Where an entry ends in the WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct WalLocation {
     pub(crate) segment: u64,
-    pub(crate) end: u64,
+    pub(crate) end_offset: u64,
 }
 
 /// An entry with its chain hash and WAL location.
 #[derive(Clone, Debug)]
-pub(crate) struct Slot {
+pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
-    pub(crate) chain: u64,
-    pub(crate) location: WalLocation,
+    pub(crate) chain_hash: u64,
+    pub(crate) wal_location: WalLocation,
 }
 
 /// A log index with the term and chain hash that identify the log up to it.
@@ -33,40 +33,41 @@ pub(crate) struct Slot {
 pub(crate) struct LogPosition {
     pub(crate) index: u64,
     pub(crate) term: u64,
-    pub(crate) chain: u64,
+    pub(crate) chain_hash: u64,
 }
 
 impl LogPosition {
-    pub(crate) const START: LogPosition = LogPosition { index: 0, term: 0, chain: GENESIS };
+    pub(crate) const START: LogPosition =
+        LogPosition { index: 0, term: 0, chain_hash: EMPTY_LOG_HASH };
 }
 
 /// One group's log.
 pub(crate) struct LogStore {
     /// The position just before the first entry in memory.
-    before: LogPosition,
-    slots: VecDeque<Slot>,
+    position_before_first: LogPosition,
+    stored_entries: VecDeque<StoredEntry>,
     hard_state: HardState,
     /// The membership as of the newest snapshot.
-    conf: ConfState,
+    snapshot_conf: ConfState,
     /// Set when raft-rs requested a snapshot for a member that the newest snapshot does not
     /// include.
     snapshot_requested: AtomicBool,
     /// The newest snapshot; index 0 if there is none.
-    snapshot: LogPosition,
+    snapshot_position: LogPosition,
     /// The newest snapshot whose WAL record is durable. A restart would recover this one.
-    durable: LogPosition,
+    durable_snapshot: LogPosition,
 }
 
 impl LogStore {
-    pub(crate) fn new(conf: ConfState) -> LogStore {
+    pub(crate) fn new(snapshot_conf: ConfState) -> LogStore {
         LogStore {
-            before: LogPosition::START,
-            slots: VecDeque::new(),
+            position_before_first: LogPosition::START,
+            stored_entries: VecDeque::new(),
             hard_state: HardState::default(),
-            conf,
+            snapshot_conf,
             snapshot_requested: AtomicBool::new(false),
-            snapshot: LogPosition::START,
-            durable: LogPosition::START,
+            snapshot_position: LogPosition::START,
+            durable_snapshot: LogPosition::START,
         }
     }
 
@@ -79,94 +80,117 @@ impl LogStore {
         self.hard_state = hard;
     }
 
-    pub(crate) fn conf(&self) -> &ConfState {
-        &self.conf
+    pub(crate) fn snapshot_conf(&self) -> &ConfState {
+        &self.snapshot_conf
     }
 
     pub(crate) fn snapshot_position(&self) -> LogPosition {
-        self.snapshot
+        self.snapshot_position
     }
 
     /// Returns the newest snapshot that a restart would recover. The log up to it can be removed.
     pub(crate) fn durable_snapshot(&self) -> LogPosition {
-        self.durable
+        self.durable_snapshot
     }
 
     /// Records that this snapshot's WAL record is durable.
     pub(crate) fn set_durable_snapshot(&mut self, position: LogPosition) {
-        if position.index > self.durable.index {
-            self.durable = position;
+        if position.index > self.durable_snapshot.index {
+            self.durable_snapshot = position;
         }
     }
 
-    pub(crate) fn first(&self) -> u64 {
-        self.before.index + 1
+    pub(crate) fn first_entry_index(&self) -> u64 {
+        self.position_before_first.index + 1
     }
 
-    pub(crate) fn last(&self) -> u64 {
-        self.before.index + self.slots.len() as u64
+    pub(crate) fn last_entry_index(&self) -> u64 {
+        self.position_before_first.index + self.stored_entries.len() as u64
     }
 
-    pub(crate) fn slot(&self, index: u64) -> Option<&Slot> {
-        let offset = index.checked_sub(self.first())?;
-        self.slots.get(usize::try_from(offset).ok()?)
+    pub(crate) fn stored_entry(&self, index: u64) -> Option<&StoredEntry> {
+        let offset = index.checked_sub(self.first_entry_index())?;
+        self.stored_entries.get(usize::try_from(offset).ok()?)
     }
 
     /// Returns the position at `index`, if that is an entry in memory, the index just before them,
     /// or the snapshot's index.
     pub(crate) fn position_at(&self, index: u64) -> Option<LogPosition> {
-        if index == self.before.index {
-            return Some(self.before);
+        if index == self.position_before_first.index {
+            return Some(self.position_before_first);
         }
-        if index == self.snapshot.index {
-            return Some(self.snapshot);
+        if index == self.snapshot_position.index {
+            return Some(self.snapshot_position);
         }
-        self.slot(index).map(|s| LogPosition { index, term: s.entry.term, chain: s.chain })
+        self.stored_entry(index).map(|s| LogPosition {
+            index,
+            term: s.entry.term,
+            chain_hash: s.chain_hash,
+        })
     }
 
     /// Returns where the entry at `index` ends in the WAL, if its term is at most `term` and no
     /// snapshot covers it.
     pub(crate) fn wal_location(&self, index: u64, term: u64) -> Option<WalLocation> {
-        let slot = self.slot(index)?;
-        (slot.entry.term <= term && index > self.snapshot.index).then_some(slot.location)
+        let slot = self.stored_entry(index)?;
+        (slot.entry.term <= term && index > self.snapshot_position.index)
+            .then_some(slot.wal_location)
     }
 
     /// Appends an entry, discarding any entries at or after its index. Returns its chain hash.
     pub(crate) fn append(&mut self, entry: Entry) -> u64 {
         let index = entry.index;
-        assert!(index >= self.first(), "entry {index} precedes the first index {}", self.first());
-        assert!(index <= self.last() + 1, "entry {index} leaves a gap after {}", self.last());
-        self.slots.truncate((index - self.first()) as usize);
-        let before = self.slots.back().map_or(self.before.chain, |s| s.chain);
-        let chain = chain_entry(before, &entry);
-        self.slots.push_back(Slot { entry, chain, location: WalLocation::default() });
-        chain
+        assert!(
+            index >= self.first_entry_index(),
+            "entry {index} precedes the first index {}",
+            self.first_entry_index()
+        );
+        assert!(
+            index <= self.last_entry_index() + 1,
+            "entry {index} leaves a gap after {}",
+            self.last_entry_index()
+        );
+        self.stored_entries.truncate((index - self.first_entry_index()) as usize);
+        let before = self
+            .stored_entries
+            .back()
+            .map_or(self.position_before_first.chain_hash, |s| s.chain_hash);
+        let chain_hash = chain_hash_after(before, &entry);
+        self.stored_entries.push_back(StoredEntry {
+            entry,
+            chain_hash,
+            wal_location: WalLocation::default(),
+        });
+        chain_hash
     }
 
     /// Records where the entry at `index` ends in the WAL.
     pub(crate) fn set_wal_location(&mut self, index: u64, location: WalLocation) {
-        let offset = (index - self.first()) as usize;
-        self.slots[offset].location = location;
+        let offset = (index - self.first_entry_index()) as usize;
+        self.stored_entries[offset].wal_location = location;
     }
 
     /// Replaces the whole log with a peer's snapshot, whose WAL record is not durable yet.
-    pub(crate) fn install(&mut self, position: LogPosition, conf: ConfState) {
+    pub(crate) fn install_snapshot(&mut self, position: LogPosition, conf: ConfState) {
         assert!(
-            position.index > self.snapshot.index,
+            position.index > self.snapshot_position.index,
             "an installed snapshot must be newer than the current one"
         );
-        self.slots.clear();
-        self.before = position;
-        self.snapshot = position;
-        self.conf = conf;
+        self.stored_entries.clear();
+        self.position_before_first = position;
+        self.snapshot_position = position;
+        self.snapshot_conf = conf;
         self.hard_state.commit = self.hard_state.commit.max(position.index);
     }
 
     /// Records a durable snapshot that this node took, and drops all but the last `keep` entries
     /// that it covers.
     pub(crate) fn record_snapshot(&mut self, position: LogPosition, conf: ConfState, keep: u64) {
-        assert!(position.index >= self.snapshot.index && position.index <= self.last());
-        (self.snapshot, self.conf) = (position, conf);
+        assert!(
+            position.index >= self.snapshot_position.index
+                && position.index <= self.last_entry_index()
+        );
+        (self.snapshot_position, self.snapshot_conf) = (position, conf);
         self.compact_to(position.index.saturating_sub(keep));
     }
 
@@ -177,57 +201,60 @@ impl LogStore {
 
     /// Drops entries up to and including `index`.
     pub(crate) fn compact_to(&mut self, index: u64) {
-        while self.before.index < index {
-            let Some(slot) = self.slots.pop_front() else { break };
-            self.before =
-                LogPosition { index: slot.entry.index, term: slot.entry.term, chain: slot.chain };
+        while self.position_before_first.index < index {
+            let Some(slot) = self.stored_entries.pop_front() else { break };
+            self.position_before_first = LogPosition {
+                index: slot.entry.index,
+                term: slot.entry.term,
+                chain_hash: slot.chain_hash,
+            };
         }
     }
 
     /// Empties the log during recovery, so that the next entry directly follows `position`.
-    pub(crate) fn restart_after(&mut self, position: LogPosition) {
-        self.slots.clear();
-        self.before = position;
+    pub(crate) fn reset_to(&mut self, position: LogPosition) {
+        self.stored_entries.clear();
+        self.position_before_first = position;
     }
 
     /// Stores the entries that recovery has read and verified.
-    pub(crate) fn adopt(&mut self, slots: VecDeque<Slot>) {
-        assert!(self.slots.is_empty());
-        assert!(slots.front().is_none_or(|s| s.entry.index == self.first()));
-        self.slots = slots;
+    pub(crate) fn set_recovered_entries(&mut self, slots: VecDeque<StoredEntry>) {
+        assert!(self.stored_entries.is_empty());
+        assert!(slots.front().is_none_or(|s| s.entry.index == self.first_entry_index()));
+        self.stored_entries = slots;
     }
 
     /// Returns the position just before the first entry in memory.
-    pub(crate) fn start(&self) -> LogPosition {
-        self.before
+    pub(crate) fn position_before_first(&self) -> LogPosition {
+        self.position_before_first
     }
 
     /// Injected bug `log_end_taken_for_committed`: treats the whole log as committed.
     pub(crate) fn commit_all(&mut self) {
-        self.hard_state.commit = self.last();
+        self.hard_state.commit = self.last_entry_index();
     }
 
     /// Returns the commit index implied by the membership changes in the log. A leader appends a
     /// change only after the previous one is committed, and sends that commit index with it. A
     /// power loss may keep the later change but lose the commit index. A node that then campaigned
     /// among the voters of two changes ago could win without a majority of the current voters.
-    pub(crate) fn committed_by_changes(&self) -> u64 {
-        let mut changes = self.slots.iter().rev().filter(|s| is_change(&s.entry));
+    pub(crate) fn commit_implied_by_changes(&self) -> u64 {
+        let mut changes = self.stored_entries.iter().rev().filter(|s| is_conf_change(&s.entry));
         changes.nth(1).map_or(0, |slot| slot.entry.index)
     }
 
     /// Records the durable snapshot that recovery found.
     pub(crate) fn set_recovered_snapshot(&mut self, position: LogPosition, conf: ConfState) {
-        (self.snapshot, self.durable) = (position, position);
-        self.conf = conf;
+        (self.snapshot_position, self.durable_snapshot) = (position, position);
+        self.snapshot_conf = conf;
     }
 }
 
 impl Storage for LogStore {
     fn initial_state(&self) -> Result<RaftState> {
         let mut hard_state = self.hard_state.clone();
-        hard_state.commit = hard_state.commit.max(self.snapshot.index);
-        Ok(RaftState { hard_state, conf_state: self.conf.clone() })
+        hard_state.commit = hard_state.commit.max(self.snapshot_position.index);
+        Ok(RaftState { hard_state, conf_state: self.snapshot_conf.clone() })
     }
 
     fn entries(
@@ -237,54 +264,59 @@ impl Storage for LogStore {
         max_size: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> Result<Vec<Entry>> {
-        if low < self.first() {
+        if low < self.first_entry_index() {
             return Err(Error::Store(StorageError::Compacted));
         }
         assert!(
-            high <= self.last() + 1,
+            high <= self.last_entry_index() + 1,
             "requested entries up to {high}, but the log ends at {}",
-            self.last()
+            self.last_entry_index()
         );
         let max_size = max_size.into().unwrap_or(u64::MAX);
-        let from = (low - self.first()) as usize;
-        let until = (high - self.first()) as usize;
+        let from = (low - self.first_entry_index()) as usize;
+        let until = (high - self.first_entry_index()) as usize;
         let mut size = 0u64;
-        let fits = |slot: &&Slot| {
+        let fits = |slot: &&StoredEntry| {
             let first = size == 0;
             size += entry_size(&slot.entry);
             first || size <= max_size
         };
-        Ok(self.slots.range(from..until).take_while(fits).map(|s| s.entry.clone()).collect())
+        Ok(self
+            .stored_entries
+            .range(from..until)
+            .take_while(fits)
+            .map(|s| s.entry.clone())
+            .collect())
     }
 
     fn term(&self, index: u64) -> Result<u64> {
         match self.position_at(index) {
             Some(position) => Ok(position.term),
-            None if index < self.first() => Err(Error::Store(StorageError::Compacted)),
+            None if index < self.first_entry_index() => Err(Error::Store(StorageError::Compacted)),
             None => Err(Error::Store(StorageError::Unavailable)),
         }
     }
 
     fn first_index(&self) -> Result<u64> {
-        Ok(self.first())
+        Ok(self.first_entry_index())
     }
 
     fn last_index(&self) -> Result<u64> {
-        Ok(self.last())
+        Ok(self.last_entry_index())
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         // A node does not install a snapshot whose configuration excludes it.
-        let conf = &self.conf;
+        let conf = &self.snapshot_conf;
         let mut members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
         if !members.any(|id| *id == to) {
             self.snapshot_requested.store(true, Ordering::Relaxed);
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
-        if self.snapshot.index == 0 || self.snapshot.index < request_index {
+        if self.snapshot_position.index == 0 || self.snapshot_position.index < request_index {
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
-        Ok(snapshot_message(self.snapshot, &self.conf))
+        Ok(build_raft_snapshot(self.snapshot_position, &self.snapshot_conf))
     }
 }
 
@@ -295,28 +327,28 @@ pub(crate) fn entry_size(entry: &Entry) -> u64 {
 
 /// Builds the `Snapshot` for raft-rs. Its data field holds only the chain hash, because the state
 /// is in a file.
-pub(crate) fn snapshot_message(position: LogPosition, conf: &ConfState) -> Snapshot {
+pub(crate) fn build_raft_snapshot(position: LogPosition, conf: &ConfState) -> Snapshot {
     let mut snapshot = Snapshot::default();
     let meta = snapshot.mut_metadata();
     meta.index = position.index;
     meta.term = position.term;
     meta.set_conf_state(conf.clone());
-    snapshot.data = position.chain.to_le_bytes().to_vec().into();
+    snapshot.data = position.chain_hash.to_le_bytes().to_vec().into();
     snapshot
 }
 
-/// Returns the log position of a `Snapshot` built by `snapshot_message`, or `None` for any other.
+/// Returns the log position of a `Snapshot` built by `build_raft_snapshot`, or `None` for any other.
 pub(crate) fn decode_snapshot_position(snapshot: &Snapshot) -> Option<LogPosition> {
-    let chain = u64::from_le_bytes(snapshot.data.as_ref().try_into().ok()?);
+    let chain_hash = u64::from_le_bytes(snapshot.data.as_ref().try_into().ok()?);
     let meta = snapshot.get_metadata();
-    (meta.index > 0).then_some(LogPosition { index: meta.index, term: meta.term, chain })
+    (meta.index > 0).then_some(LogPosition { index: meta.index, term: meta.term, chain_hash })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn entry(index: u64, term: u64, len: usize) -> Entry {
+    fn test_entry(index: u64, term: u64, len: usize) -> Entry {
         let mut e = Entry::default();
         (e.index, e.term) = (index, term);
         e.data = vec![7; len].into();
@@ -327,12 +359,12 @@ mod tests {
     fn append_at_an_existing_index_truncates_the_log() {
         let mut log = LogStore::new(ConfState::default());
         for i in 1..=5 {
-            log.append(entry(i, 1, 1));
+            log.append(test_entry(i, 1, 1));
         }
-        let before = log.position_at(3).unwrap().chain;
-        log.append(entry(3, 2, 1));
-        assert_eq!(log.last(), 3);
-        assert_ne!(log.position_at(3).unwrap().chain, before);
+        let before = log.position_at(3).unwrap().chain_hash;
+        log.append(test_entry(3, 2, 1));
+        assert_eq!(log.last_entry_index(), 3);
+        assert_ne!(log.position_at(3).unwrap().chain_hash, before);
         assert!(log.term(4).is_err());
     }
 
@@ -340,11 +372,11 @@ mod tests {
     fn compaction_keeps_the_term_before_the_first_entry() {
         let mut log = LogStore::new(ConfState::default());
         for i in 1..=10 {
-            log.append(entry(i, i, 1));
+            log.append(test_entry(i, i, 1));
         }
         let conf = ConfState { voters: vec![1, 2], ..ConfState::default() };
         log.record_snapshot(log.position_at(8).unwrap(), conf, 3);
-        assert_eq!(log.first(), 6);
+        assert_eq!(log.first_entry_index(), 6);
         assert_eq!(log.term(5).unwrap(), 5);
         assert_eq!(log.term(4), Err(Error::Store(StorageError::Compacted)));
         assert_eq!(log.snapshot(0, 2).unwrap().get_metadata().index, 8);
@@ -357,8 +389,8 @@ mod tests {
     #[test]
     fn installed_snapshot_is_not_durable_until_recorded() {
         let mut log = LogStore::new(ConfState::default());
-        let position = |index| LogPosition { index, term: 1, chain: index };
-        log.install(position(73), ConfState::default());
+        let position = |index| LogPosition { index, term: 1, chain_hash: index };
+        log.install_snapshot(position(73), ConfState::default());
         log.set_durable_snapshot(position(51));
         assert_eq!((log.snapshot_position().index, log.durable_snapshot().index), (73, 51));
         log.set_durable_snapshot(position(73));
@@ -370,7 +402,7 @@ mod tests {
     fn a_message_holds_at_least_one_entry_and_no_more_than_fits() {
         let mut log = LogStore::new(ConfState::default());
         for i in 1..=4 {
-            log.append(entry(i, 1, 1000));
+            log.append(test_entry(i, 1, 1000));
         }
         let take = |max| log.entries(1, 5, max, GetEntriesContext::empty(false)).unwrap().len();
         assert_eq!((take(0), take(2100), take(u64::MAX)), (1, 2, 4));

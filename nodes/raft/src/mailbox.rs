@@ -8,14 +8,14 @@ use host::Mutex;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-struct Inner<T> {
+struct MailboxState<T> {
     queue: Vec<T>,
     waker: Option<Waker>,
     closed: bool,
 }
 
 /// A handle to the queue. Clones refer to the same queue.
-pub(crate) struct Mailbox<T>(Arc<Mutex<Inner<T>>>);
+pub(crate) struct Mailbox<T>(Arc<Mutex<MailboxState<T>>>);
 
 impl<T> Clone for Mailbox<T> {
     fn clone(&self) -> Self {
@@ -25,7 +25,11 @@ impl<T> Clone for Mailbox<T> {
 
 impl<T> Mailbox<T> {
     pub(crate) fn new() -> Mailbox<T> {
-        Mailbox(Arc::new(Mutex::new(Inner { queue: Vec::new(), waker: None, closed: false })))
+        Mailbox(Arc::new(Mutex::new(MailboxState {
+            queue: Vec::new(),
+            waker: None,
+            closed: false,
+        })))
     }
 
     /// Adds an item, or returns it if the mailbox is closed.
@@ -47,7 +51,7 @@ impl<T> Mailbox<T> {
     /// Otherwise the reader sees them on its next poll. `urgent` runs under the lock, so no wake-up
     /// is lost: if the reader sets a flag and then polls, either `urgent` sees the flag or the poll
     /// sees the items.
-    pub(crate) fn push_lazily(&self, items: &mut Vec<T>, urgent: impl FnOnce() -> bool) {
+    pub(crate) fn push_all_wake_if(&self, items: &mut Vec<T>, urgent: impl FnOnce() -> bool) {
         let mut inner = self.0.lock();
         if inner.closed {
             drop(inner);
@@ -85,7 +89,7 @@ impl<T> Mailbox<T> {
 
     /// Moves all queued items into `out`, which must be empty. Yields `false` once the mailbox is
     /// closed and empty.
-    pub(crate) fn poll_take(&self, cx: &mut Context<'_>, out: &mut Vec<T>) -> Poll<bool> {
+    pub(crate) fn poll_recv_all(&self, cx: &mut Context<'_>, out: &mut Vec<T>) -> Poll<bool> {
         assert!(out.is_empty(), "the previous batch must be consumed first");
         let mut inner = self.0.lock();
         if !inner.queue.is_empty() {
@@ -103,12 +107,12 @@ impl<T> Mailbox<T> {
 
     /// Waits for items and moves them into `out`. Returns false once the mailbox is closed and
     /// empty.
-    pub(crate) async fn take(&self, out: &mut Vec<T>) -> bool {
-        std::future::poll_fn(|cx| self.poll_take(cx, out)).await
+    pub(crate) async fn recv_all(&self, out: &mut Vec<T>) -> bool {
+        std::future::poll_fn(|cx| self.poll_recv_all(cx, out)).await
     }
 
     /// Takes all queued items without waiting.
-    pub(crate) fn take_now(&self) -> Vec<T> {
+    pub(crate) fn try_recv_all(&self) -> Vec<T> {
         std::mem::take(&mut self.0.lock().queue)
     }
 
@@ -129,9 +133,9 @@ impl<T> Mailbox<T> {
     }
 
     /// Closes the mailbox and drops the queued items.
-    pub(crate) fn abandon(&self) {
+    pub(crate) fn close_and_clear(&self) {
         self.close();
-        drop(self.take_now());
+        drop(self.try_recv_all());
     }
 }
 
@@ -144,14 +148,14 @@ mod tests {
         let mailbox = Mailbox::new();
         let mut cx = Context::from_waker(Waker::noop());
         let mut out = Vec::new();
-        assert!(mailbox.poll_take(&mut cx, &mut out).is_pending());
+        assert!(mailbox.poll_recv_all(&mut cx, &mut out).is_pending());
         mailbox.push(1).unwrap();
         assert!(mailbox.push_all(&mut vec![2, 3]));
         mailbox.close();
         assert_eq!(mailbox.push(4), Err(4));
-        assert_eq!(mailbox.poll_take(&mut cx, &mut out), Poll::Ready(true));
+        assert_eq!(mailbox.poll_recv_all(&mut cx, &mut out), Poll::Ready(true));
         assert_eq!(out, [1, 2, 3]);
         out.clear();
-        assert_eq!(mailbox.poll_take(&mut cx, &mut out), Poll::Ready(false));
+        assert_eq!(mailbox.poll_recv_all(&mut cx, &mut out), Poll::Ready(false));
     }
 }

@@ -19,11 +19,11 @@ use raft::eraftpb::{
     EntryType,
 };
 
-use crate::chain::prefix_crc;
+use crate::chain::prefix_with_crc;
 
 /// The requested membership of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Target {
+pub struct TargetMembership {
     /// The voters; at least one.
     pub voters: Vec<u64>,
     /// The learners; disjoint from the voters.
@@ -37,7 +37,7 @@ pub struct Target {
 
 /// The reason why a membership change was rejected or abandoned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum MembershipRefusal {
     /// Another membership change is in progress.
     Pending,
     /// The target has no voters.
@@ -48,35 +48,37 @@ pub enum Refusal {
     Stranger,
     /// A new voter did not catch up in time; it stays a learner.
     Behind,
-    /// The membership has changed since [`Target::since`].
+    /// The membership has changed since [`TargetMembership::since`].
     Moved,
 }
 
-impl Refusal {
+impl MembershipRefusal {
     /// All variants.
-    pub const ALL: [Refusal; 6] = [
-        Refusal::Pending,
-        Refusal::NoVoter,
-        Refusal::Twice,
-        Refusal::Stranger,
-        Refusal::Behind,
-        Refusal::Moved,
+    pub const ALL: [MembershipRefusal; 6] = [
+        MembershipRefusal::Pending,
+        MembershipRefusal::NoVoter,
+        MembershipRefusal::Twice,
+        MembershipRefusal::Stranger,
+        MembershipRefusal::Behind,
+        MembershipRefusal::Moved,
     ];
 
     /// Returns the message for users. These strings affect the digest of a run.
     pub fn text(self) -> &'static str {
         match self {
-            Refusal::Pending => "another change of members is under way",
-            Refusal::NoVoter => "a group needs at least one voter",
-            Refusal::Twice => "a member is named twice",
-            Refusal::Stranger => "there is no such host",
-            Refusal::Moved => "the members have changed meanwhile",
-            Refusal::Behind => "a new voter did not catch up in time, and stays a learner",
+            MembershipRefusal::Pending => "another change of members is under way",
+            MembershipRefusal::NoVoter => "a group needs at least one voter",
+            MembershipRefusal::Twice => "a member is named twice",
+            MembershipRefusal::Stranger => "there is no such host",
+            MembershipRefusal::Moved => "the members have changed meanwhile",
+            MembershipRefusal::Behind => {
+                "a new voter did not catch up in time, and stays a learner"
+            }
         }
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for MembershipRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.text())
     }
@@ -84,7 +86,7 @@ impl fmt::Display for Refusal {
 
 /// The outcome of a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Changed {
+pub enum MembershipOutcome {
     /// The group has the requested membership.
     Done {
         /// The index of the entry that established the membership; 0 if it is the initial
@@ -92,7 +94,7 @@ pub enum Changed {
         index: u64,
     },
     /// The request failed and will not take effect later.
-    Refused(Refusal),
+    Refused(MembershipRefusal),
 }
 
 /// One node's view of a group's membership. All lists are sorted.
@@ -108,14 +110,14 @@ pub struct Membership {
     pub learners: Vec<u64>,
 }
 
-fn sorted(ids: impl IntoIterator<Item = u64>) -> Vec<u64> {
+fn sorted_ids(ids: impl IntoIterator<Item = u64>) -> Vec<u64> {
     let mut ids: Vec<u64> = ids.into_iter().collect();
     ids.sort_unstable();
     ids
 }
 
 /// Returns `ids` as a bitmask for events, with id 1 in the lowest bit. Ids above 64 are omitted.
-pub(crate) fn bits(ids: &[u64]) -> u64 {
+pub(crate) fn ids_to_bitmask(ids: &[u64]) -> u64 {
     ids.iter().filter(|id| (1..=64).contains(*id)).fold(0, |set, id| set | 1 << (id - 1))
 }
 
@@ -124,9 +126,9 @@ impl Membership {
         let learners = conf.learners.iter().chain(&conf.learners_next);
         Membership {
             index,
-            voters: sorted(conf.voters.iter().copied()),
-            outgoing: sorted(conf.voters_outgoing.iter().copied()),
-            learners: sorted(learners.copied()),
+            voters: sorted_ids(conf.voters.iter().copied()),
+            outgoing: sorted_ids(conf.voters_outgoing.iter().copied()),
+            learners: sorted_ids(learners.copied()),
         }
     }
 
@@ -136,24 +138,36 @@ impl Membership {
     }
 
     /// Whether node `id` takes part in elections and commits.
-    pub fn votes(&self, id: u64) -> bool {
+    pub fn is_voter(&self, id: u64) -> bool {
         self.voters.contains(&id) || self.outgoing.contains(&id)
     }
 
+    /// The released name of [`Self::is_voter`].
+    #[doc(hidden)]
+    pub fn votes(&self, id: u64) -> bool {
+        self.is_voter(id)
+    }
+
     /// Whether node `id` is a voter or a learner, and so replicates the log.
+    pub fn is_member(&self, id: u64) -> bool {
+        self.is_voter(id) || self.learners.contains(&id)
+    }
+
+    /// The released name of [`Self::is_member`].
+    #[doc(hidden)]
     pub fn belongs(&self, id: u64) -> bool {
-        self.votes(id) || self.learners.contains(&id)
+        self.is_member(id)
     }
 
     /// Whether this membership equals `target` and is not joint.
-    pub(crate) fn matches_target(&self, target: &Target) -> bool {
+    pub(crate) fn matches_target(&self, target: &TargetMembership) -> bool {
         let same = self.voters == target.voters && self.learners == target.learners;
         same && !self.is_joint()
     }
 
     /// Returns the intermediate target in which new voters are learners. Returns `None` if there
     /// are no new voters or `catch_up` is off.
-    pub(crate) fn catch_up_target(&self, target: &Target) -> Option<Target> {
+    pub(crate) fn catch_up_target(&self, target: &TargetMembership) -> Option<TargetMembership> {
         let new: Vec<u64> =
             target.voters.iter().copied().filter(|v| !self.voters.contains(v)).collect();
         if new.is_empty() || !target.catch_up {
@@ -163,31 +177,34 @@ impl Membership {
         learners.sort_unstable();
         learners.dedup();
         let voters = self.voters.clone();
-        Some(Target { voters, learners, catch_up: false, since: None })
+        Some(TargetMembership { voters, learners, catch_up: false, since: None })
     }
 }
 
-impl Target {
+impl TargetMembership {
     /// Validates the target against the known hosts and sorts its lists.
-    pub(crate) fn validated(self, is_known: impl Fn(u64) -> bool) -> Result<Target, Refusal> {
-        let voters = sorted(self.voters);
-        let learners = sorted(self.learners);
+    pub(crate) fn validated(
+        self,
+        is_known: impl Fn(u64) -> bool,
+    ) -> Result<TargetMembership, MembershipRefusal> {
+        let voters = sorted_ids(self.voters);
+        let learners = sorted_ids(self.learners);
         if voters.is_empty() {
-            return Err(Refusal::NoVoter);
+            return Err(MembershipRefusal::NoVoter);
         }
-        let all = sorted(voters.iter().chain(&learners).copied());
+        let all = sorted_ids(voters.iter().chain(&learners).copied());
         if all.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(Refusal::Twice);
+            return Err(MembershipRefusal::Twice);
         }
         if !all.into_iter().all(is_known) {
-            return Err(Refusal::Stranger);
+            return Err(MembershipRefusal::Stranger);
         }
-        Ok(Target { voters, learners, ..self })
+        Ok(TargetMembership { voters, learners, ..self })
     }
 }
 
 /// Returns the single changes that turn a non-joint configuration into `target`.
-fn steps(current: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
+fn conf_change_steps(current: &Membership, target: &TargetMembership) -> Vec<ConfChangeSingle> {
     let single_change = |kind, id: u64| {
         let mut step = ConfChangeSingle::default();
         step.set_change_type(kind);
@@ -207,26 +224,26 @@ fn steps(current: &Membership, target: &Target) -> Vec<ConfChangeSingle> {
 }
 
 /// Returns the entry that enters the joint configuration leading to `target`.
-pub(crate) fn enter_joint(current: &Membership, target: &Target) -> Entry {
+pub(crate) fn enter_joint_entry(current: &Membership, target: &TargetMembership) -> Entry {
     let mut change = ConfChangeV2::default();
     change.set_transition(ConfChangeTransition::Explicit);
-    change.set_changes(steps(current, target).into());
+    change.set_changes(conf_change_steps(current, target).into());
     let data: Bytes = change.write_to_bytes().expect("encoding a small message cannot fail").into();
-    let mut entry = leave_joint();
-    entry.context = prefix_crc(&[], crc32fast::hash(&data));
+    let mut entry = leave_joint_entry();
+    entry.context = prefix_with_crc(&[], crc32fast::hash(&data));
     entry.data = data;
     entry
 }
 
 /// The entry that leaves a joint configuration.
-pub(crate) fn leave_joint() -> Entry {
+pub(crate) fn leave_joint_entry() -> Entry {
     let mut entry = Entry::default();
     entry.set_entry_type(EntryType::EntryConfChangeV2);
     entry
 }
 
 /// Whether the entry is a membership change.
-pub(crate) fn is_change(entry: &Entry) -> bool {
+pub(crate) fn is_conf_change(entry: &Entry) -> bool {
     entry.get_entry_type() != EntryType::EntryNormal
 }
 
@@ -242,6 +259,14 @@ pub(crate) fn decode_change(entry: &Entry) -> Option<ConfChangeV2> {
     (explicit != change.changes.is_empty()).then_some(change)
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::MembershipOutcome as Changed;
+#[doc(hidden)]
+pub use self::MembershipRefusal as Refusal;
+#[doc(hidden)]
+pub use self::TargetMembership as Target;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -250,7 +275,7 @@ mod tests {
     use raft::raw_node::RawNode;
     use raft::storage::MemStorage;
 
-    fn node(voters: &[u64], learners: &[u64]) -> RawNode<MemStorage> {
+    fn test_raw_node(voters: &[u64], learners: &[u64]) -> RawNode<MemStorage> {
         let conf = (voters.to_vec(), learners.to_vec());
         let config = Config { id: 1, election_tick: 10, heartbeat_tick: 1, ..Config::default() };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -261,11 +286,11 @@ mod tests {
         Membership::new(0, &node.raft.prs().conf().to_conf_state())
     }
 
-    fn target(bits: u8, kind: u8) -> Target {
+    fn target_from_bitmasks(bits: u8, kind: u8) -> TargetMembership {
         let ids = |mask: u8| (1..=7).filter(move |id| mask >> (id - 1) & 1 == 1).collect();
         let voters = ids(bits & kind);
         let learners = ids(bits & !kind);
-        Target { voters, learners, ..Target::default() }
+        TargetMembership { voters, learners, ..TargetMembership::default() }
     }
 
     proptest! {
@@ -274,24 +299,24 @@ mod tests {
         #[test]
         fn every_target_is_reached(from in any::<(u8, u8)>(), to in any::<(u8, u8)>()) {
             let known = |id| id <= 7;
-            let from = target(from.0, from.1);
-            let to = target(to.0, to.1);
+            let from = target_from_bitmasks(from.0, from.1);
+            let to = target_from_bitmasks(to.0, to.1);
             prop_assume!(!from.voters.is_empty() && !to.voters.is_empty() && from != to);
             let to = to.validated(known).unwrap();
-            let mut node = node(&from.voters, &from.learners);
-            let change = decode_change(&enter_joint(&current_membership(&node), &to)).expect("a change");
+            let mut node = test_raw_node(&from.voters, &from.learners);
+            let change = decode_change(&enter_joint_entry(&current_membership(&node), &to)).expect("a change");
             node.apply_conf_change(&change).unwrap();
             let joint = current_membership(&node);
             prop_assert!(joint.is_joint() && joint.outgoing == from.voters);
             prop_assert_eq!(&joint.voters, &to.voters);
             prop_assert!(!joint.matches_target(&to));
-            node.apply_conf_change(&decode_change(&leave_joint()).expect("a change")).unwrap();
+            node.apply_conf_change(&decode_change(&leave_joint_entry()).expect("a change")).unwrap();
             prop_assert!(current_membership(&node).matches_target(&to));
         }
 
         #[test]
         fn decoding_garbage_does_not_panic(data in prop::collection::vec(any::<u8>(), 0..60)) {
-            let mut entry = leave_joint();
+            let mut entry = leave_joint_entry();
             entry.data = data.into();
             let _ = decode_change(&entry);
         }
@@ -302,12 +327,13 @@ mod tests {
         let target = |voters: &[u64], learners: &[u64]| {
             let voters = voters.to_vec();
             let learners = learners.to_vec();
-            Target { voters, learners, catch_up: true, since: None }.validated(|id| id <= 5)
+            TargetMembership { voters, learners, catch_up: true, since: None }
+                .validated(|id| id <= 5)
         };
-        assert_eq!(target(&[], &[1]).unwrap_err(), Refusal::NoVoter);
-        assert_eq!(target(&[1, 2, 1], &[]).unwrap_err(), Refusal::Twice);
-        assert_eq!(target(&[1, 2], &[2]).unwrap_err(), Refusal::Twice);
-        assert_eq!(target(&[1, 6], &[]).unwrap_err(), Refusal::Stranger);
+        assert_eq!(target(&[], &[1]).unwrap_err(), MembershipRefusal::NoVoter);
+        assert_eq!(target(&[1, 2, 1], &[]).unwrap_err(), MembershipRefusal::Twice);
+        assert_eq!(target(&[1, 2], &[2]).unwrap_err(), MembershipRefusal::Twice);
+        assert_eq!(target(&[1, 6], &[]).unwrap_err(), MembershipRefusal::Stranger);
         assert_eq!(target(&[3, 1], &[2]).unwrap().voters, [1, 3]);
     }
 
@@ -316,7 +342,11 @@ mod tests {
         let now = Membership { voters: vec![1, 2], learners: vec![5], ..Membership::default() };
         let wanted = |voters: &[u64], catch_up| {
             let voters = voters.to_vec();
-            now.catch_up_target(&Target { voters, catch_up, ..Target::default() })
+            now.catch_up_target(&TargetMembership {
+                voters,
+                catch_up,
+                ..TargetMembership::default()
+            })
         };
         let first = wanted(&[2, 4, 5], true).unwrap();
         assert_eq!((first.voters, first.learners), (vec![1, 2], vec![4, 5]));
@@ -326,6 +356,6 @@ mod tests {
 
     #[test]
     fn ids_convert_to_bitmask() {
-        assert_eq!(bits(&[1, 3, 64, 65, 0]), 1 | 4 | 1 << 63);
+        assert_eq!(ids_to_bitmask(&[1, 3, 64, 65, 0]), 1 | 4 | 1 << 63);
     }
 }

@@ -16,7 +16,7 @@ host::plants! {
     ///   `log_compacted_to_applied` leave a node that refuses to start, which ends the run. So does
     ///   `frame_unchecked`, unless `log_matching` detects the corrupt entries first.
     /// - Names that start with `neutral_` are harmless changes, which must not fail any check.
-    pub(crate) struct Plants {
+    pub(crate) struct InjectedBugs {
         vote_before_fsync = "a vote is sent before it is fsynced",
         ack_before_fsync = "a follower acknowledges entries before they are fsynced",
         vote_not_persisted = "the hard state is written without the vote",

@@ -13,30 +13,30 @@ use std::io;
 use host::{Disk, File, Host, Members, OpenMode};
 use raft::eraftpb::{Entry, HardState};
 
-use crate::boot::{initial_voters, invalid, owner};
+use crate::boot::{initial_voters, invalid_input_error, wal_owner};
 use crate::config::Config;
 use crate::event::wal_file;
-use crate::plants::Plants;
-use crate::wal::layout::{Job, SyncMode};
-use crate::wal::recover::recover;
-use crate::wal::{NEW_SEGMENT_PATH, WAL};
+use crate::plants::InjectedBugs;
+use crate::wal::layout::{FsyncUrgency, WalJob};
+use crate::wal::recover::recover_wal;
+use crate::wal::{TEMP_SEGMENT_PATH, WAL_IO_CLASS};
 
 /// The term of every entry and of the hard state.
-const TERM: u64 = 1;
+const PRIOR_LOG_TERM: u64 = 1;
 
 /// Writes a durable log of `entries` entries for `group`. Returns `false` if the disk already has a
 /// log.
 ///
 /// Call this before [`crate::start`], with the same host, settings and members. Fails on a disk
 /// error, or on settings that `start` would also reject.
-pub async fn write(
+pub async fn write_prior_log(
     host: &Host,
     config: &Config,
     members: &Members,
     group: u32,
     entries: u64,
 ) -> io::Result<bool> {
-    config.validate().map_err(invalid)?;
+    config.validate().map_err(invalid_input_error)?;
     let disk = host.disk();
     if !disk.list("wal/").await?.is_empty() {
         return Ok(false);
@@ -44,47 +44,52 @@ pub async fn write(
     let salt = host.rng("wal_salt", u64::from(group)).below(1 << 32) as u32;
     let limit = config.wal_segment.0;
     let initial_conf = initial_voters(config, members)?;
-    let owner = owner(config, members)?;
+    let owner = wal_owner(config, members)?;
     let empty =
-        recover(&disk, limit, &[group], &initial_conf, (salt, owner), Plants::default()).await?;
+        recover_wal(&disk, limit, &[group], &initial_conf, (salt, owner), InjectedBugs::default())
+            .await?;
     let mut layout = empty.layout;
     let mut logs = empty.logs;
     let log = logs.get_mut(&group).expect("the group was passed to recover");
     for index in 1..=entries {
-        let entry = Entry { index, term: TERM, ..Entry::default() };
+        let entry = Entry { index, term: PRIOR_LOG_TERM, ..Entry::default() };
         let chain = log.append(entry.clone());
-        layout.entry(group, &entry, chain);
+        layout.add_entry(group, &entry, chain);
     }
-    layout.hard(group, &HardState { term: TERM, ..HardState::default() });
-    layout.close_batch(SyncMode::Now);
+    layout.add_hard_state(group, &HardState { term: PRIOR_LOG_TERM, ..HardState::default() });
+    layout.close_batch(FsyncUrgency::Now);
     let mut new_segment: Option<(File, u64)> = None;
-    for job in layout.jobs.drain(..) {
+    for job in layout.pending_jobs.drain(..) {
         match job {
-            Job::Roll { segment, data } => {
-                finish_segment(&disk, new_segment.take()).await?;
-                let file = disk.open(NEW_SEGMENT_PATH, OpenMode::Fresh).await?;
-                file.append(WAL, data).await?;
+            WalJob::RollSegment { segment, data } => {
+                sync_and_rename_segment(&disk, new_segment.take()).await?;
+                let file = disk.open(TEMP_SEGMENT_PATH, OpenMode::Fresh).await?;
+                file.append(WAL_IO_CLASS, data).await?;
                 new_segment = Some((file, segment));
             }
-            Job::Append { data, .. } => {
+            WalJob::Append { data, .. } => {
                 let (file, _) =
                     new_segment.as_ref().expect("a segment is created before it is written");
-                file.append(WAL, data).await?;
+                file.append(WAL_IO_CLASS, data).await?;
             }
-            Job::Remove { .. } => {}
+            WalJob::RemoveSegments { .. } => {}
         }
     }
-    finish_segment(&disk, new_segment).await?;
+    sync_and_rename_segment(&disk, new_segment).await?;
     Ok(true)
 }
 
 /// Fsyncs the new segment and renames it to its final name.
-async fn finish_segment(disk: &Disk, new_segment: Option<(File, u64)>) -> io::Result<()> {
+async fn sync_and_rename_segment(disk: &Disk, new_segment: Option<(File, u64)>) -> io::Result<()> {
     let Some((file, segment)) = new_segment else { return Ok(()) };
-    file.sync(WAL).await?;
-    disk.rename(NEW_SEGMENT_PATH, &wal_file(segment)).await?;
+    file.sync(WAL_IO_CLASS).await?;
+    disk.rename(TEMP_SEGMENT_PATH, &wal_file(segment)).await?;
     disk.sync_dir().await
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::write_prior_log as write;
 
 #[cfg(test)]
 mod tests {
@@ -94,46 +99,53 @@ mod tests {
     use super::*;
     use test_machine::{TestMachine, poll_once};
 
-    fn members() -> Members {
+    fn single_node_members() -> Members {
         Members { me: 1, all: vec![Member::new(1, "n1:7000", "n1:8000")] }
     }
 
     /// A config with segments so small that 1,000 entries span several.
-    fn config() -> Config {
+    fn small_segment_config() -> Config {
         let mut config = Config::default();
         config.set("wal_segment", "4KiB").unwrap();
         config
     }
 
-    fn write_log(machine: &TestMachine, entries: u64) -> bool {
-        let host = machine.host();
-        poll_once(write(&host, &config(), &members(), 1, entries))
-            .expect("completes without blocking")
-            .unwrap()
+    fn write_test_log(machine: &TestMachine, entries: u64) -> bool {
+        let host = machine.boot();
+        poll_once(write_prior_log(
+            &host,
+            &small_segment_config(),
+            &single_node_members(),
+            1,
+            entries,
+        ))
+        .expect("completes without blocking")
+        .unwrap()
     }
 
     #[test]
     fn log_survives_power_loss_and_is_not_overwritten() {
         for entries in [0, 1, 7, 1000] {
             let machine = TestMachine::new();
-            assert!(write_log(&machine, entries));
-            let machine = machine.after(true);
-            assert!(!write_log(&machine, entries + 1), "there is a log already");
-            let host = machine.host();
-            let config = config();
-            let members = members();
+            assert!(write_test_log(&machine, entries));
+            let machine = machine.after_crash(true);
+            assert!(!write_test_log(&machine, entries + 1), "there is a log already");
+            let host = machine.boot();
+            let config = small_segment_config();
+            let members = single_node_members();
             let fresh = initial_voters(&config, &members).unwrap();
-            let owner = owner(&config, &members).unwrap();
+            let owner = wal_owner(&config, &members).unwrap();
             let disk = host.disk();
             let limit = config.wal_segment.0;
-            let found = recover(&disk, limit, &[1], &fresh, (9, owner), Plants::default());
+            let found =
+                recover_wal(&disk, limit, &[1], &fresh, (9, owner), InjectedBugs::default());
             let found = poll_once(found).expect("completes without blocking").unwrap();
             let log = &found.logs[&1];
             assert_eq!(
-                (log.last(), log.hard_state().term, log.hard_state().commit),
-                (entries, TERM, 0)
+                (log.last_entry_index(), log.hard_state().term, log.hard_state().commit),
+                (entries, PRIOR_LOG_TERM, 0)
             );
-            assert!(found.truncated.is_none());
+            assert!(found.truncated_tail.is_none());
         }
     }
 }

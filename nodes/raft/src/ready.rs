@@ -10,59 +10,59 @@ use raft::Ready;
 use raft::eraftpb::{Message, MessageType};
 
 use crate::apply::ApplyJob;
-use crate::driver::{Ack, Completion, Driver, PendingWrite};
+use crate::driver::{AppendAck, Driver, PendingWalWrite, WalCompletion};
 use crate::event::RaftEvent;
 use crate::log::{LogPosition, decode_snapshot_position};
-use crate::members::{Membership, is_change};
+use crate::members::{Membership, is_conf_change};
 use crate::snapshot::take::{CompletedSnapshot, SnapshotJob};
-use crate::wal::layout::{SegmentRoll, SyncMode};
+use crate::wal::layout::{FsyncUrgency, SegmentRoll};
 
 impl Driver {
     /// Processes the `Ready`s of one group until none is left.
     pub(crate) fn process_ready(&mut self, group_index: usize) {
-        while self.groups[group_index].raw.has_ready() {
-            let mut ready = self.groups[group_index].raw.ready();
+        while self.groups[group_index].raw_node.has_ready() {
+            let mut ready = self.groups[group_index].raw_node.ready();
             for message in ready.take_messages() {
                 self.queue_message(group_index, message);
             }
             for state in ready.take_read_states() {
                 self.groups[group_index].on_read_index(&state.request_ctx, state.index);
             }
-            let installed = self.install(group_index, &ready);
-            let wrote = self.write(group_index, &mut ready, installed);
-            self.commit(group_index, &mut ready);
+            let installed_snapshot = self.install_peer_snapshot(group_index, &ready);
+            let wrote = self.write_ready_to_wal(group_index, &mut ready, installed_snapshot);
+            self.dispatch_committed_entries(group_index, &mut ready);
             let number = ready.number();
             let messages =
                 self.send_early_messages(group_index, number, ready.take_persisted_messages());
-            let ack = self.greatest_ack(group_index, &messages);
-            self.groups[group_index].raw.advance_append_async(ready);
-            if self.plants.own_log_before_fsync && self.groups[group_index].is_leader() {
-                self.groups[group_index].raw.on_persist_ready(number);
+            let ack = self.highest_append_ack(group_index, &messages);
+            self.groups[group_index].raw_node.advance_append_async(ready);
+            if self.injected_bugs.own_log_before_fsync && self.groups[group_index].is_leader() {
+                self.groups[group_index].raw_node.on_persist_ready(number);
             }
-            let completes = Completion::Ready { number, messages, ack, installed };
-            if wrote || self.groups[group_index].pending_writes > 0 {
-                self.groups[group_index].pending_writes += 1;
-                let seq = self.layout.seq();
-                let since = self.now;
-                self.pending_writes.push_back(PendingWrite {
+            let completes = WalCompletion::Ready { number, messages, ack, installed_snapshot };
+            if wrote || self.groups[group_index].pending_wal_batches > 0 {
+                self.groups[group_index].pending_wal_batches += 1;
+                let seq = self.wal_layout.last_batch_seq();
+                let queued_at = self.now;
+                self.pending_writes.push_back(PendingWalWrite {
                     seq,
-                    since,
-                    group: group_index,
+                    queued_at,
+                    group_index,
                     completion: completes,
                 });
             } else {
-                self.complete(group_index, completes);
+                self.run_write_completion(group_index, completes);
             }
         }
         let leader = self.groups[group_index].leader();
         self.shared.set_leader(group_index, leader);
-        if self.groups[group_index].raw.store().take_snapshot_request() {
-            self.take_snapshot(group_index);
+        if self.groups[group_index].raw_node.store().take_snapshot_request() {
+            self.request_snapshot(group_index);
         }
     }
 
     /// Requests an unscheduled snapshot, unless one is in progress.
-    fn take_snapshot(&mut self, group_index: usize) {
+    fn request_snapshot(&mut self, group_index: usize) {
         let group = self.groups[group_index].id;
         if self.replicas[&group].lock().begin_snapshot() {
             let _ = self.snapshot_jobs.push(SnapshotJob::Take { group });
@@ -71,7 +71,7 @@ impl Driver {
 
     /// Replaces the log with the peer's snapshot in `ready`, if any. The snapshot file is already
     /// durable.
-    fn install(&mut self, group_index: usize, ready: &Ready) -> Option<LogPosition> {
+    fn install_peer_snapshot(&mut self, group_index: usize, ready: &Ready) -> Option<LogPosition> {
         if ready.snapshot().is_empty() {
             return None;
         }
@@ -79,29 +79,29 @@ impl Driver {
             decode_snapshot_position(ready.snapshot()).expect("checked when it was received");
         let conf = ready.snapshot().get_metadata().get_conf_state().clone();
         let group = &mut self.groups[group_index];
-        self.layout.mark(group.id, mark, &conf);
+        self.wal_layout.add_snapshot_mark(group.id, mark, &conf);
         let membership = Membership::new(mark.index, &conf);
-        group.raw.mut_store().install(mark, conf);
+        group.raw_node.mut_store().install_snapshot(mark, conf);
         group.set_membership(&self.host, membership);
-        group.installing = true;
+        group.installing_snapshot = true;
         // If the old log is removed first, a restart finds it missing. This is why CockroachDB and
         // TiKV write a snapshot's state, hard state and log in one batch.
-        if self.plants.snapshot_installed_before_durable {
-            group.raw.mut_store().set_durable_snapshot(mark);
-            self.compact(group_index);
+        if self.injected_bugs.snapshot_installed_before_durable {
+            group.raw_node.mut_store().set_durable_snapshot(mark);
+            self.compact_wal_and_snapshots(group_index);
         }
         let group = &mut self.groups[group_index];
         // The outcome of proposals covered by the snapshot is unknown, and later entries are gone
         // from this log. Dropping the waiters reports the outcome as unknown.
-        group.drop_waiters();
-        self.apply_jobs.push(ApplyJob::Install { group: group.id, position: mark });
-        self.shared.set_members(group_index, &group.membership);
+        group.fail_commit_waiters();
+        self.unsent_apply_jobs.push(ApplyJob::InstallSnapshot { group: group.id, position: mark });
+        self.shared.set_membership(group_index, &group.membership);
         Some(mark)
     }
 
     /// Appends entries and hard state to the log and the WAL. Returns `false` if there was nothing
     /// to write.
-    fn write(
+    fn write_ready_to_wal(
         &mut self,
         group_index: usize,
         ready: &mut Ready,
@@ -113,115 +113,121 @@ impl Driver {
         let range = entries.first().zip(entries.last()).map(|(a, b)| (a.index, b.index, b.term));
         if let Some((first, _, term)) = range {
             group.fail_overwritten_waiters(first, term);
-            group.report_replaced(&self.host, first);
+            group.report_replaced_entries(&self.host, first);
         }
         let mut changes = Vec::new();
         for entry in entries {
-            if is_change(&entry) {
+            if is_conf_change(&entry) {
                 changes.push(entry.clone());
             }
             let index = entry.index;
-            let chain = group.raw.mut_store().append(entry);
-            let slot = group.raw.store().slot(index).expect("appended above");
-            let place = self.layout.entry(id, &slot.entry, chain);
-            group.raw.mut_store().set_wal_location(index, place);
+            let chain = group.raw_node.mut_store().append(entry);
+            let slot = group.raw_node.store().stored_entry(index).expect("appended above");
+            let place = self.wal_layout.add_entry(id, &slot.entry, chain);
+            group.raw_node.mut_store().set_wal_location(index, place);
         }
-        let commits = self.plants.neutral_commit_synced && ready.hs().is_some();
+        let commits = self.injected_bugs.neutral_commit_synced && ready.hs().is_some();
         let must_sync = ready.must_sync() || commits;
-        let mut sync = if must_sync { SyncMode::Cycle } else { SyncMode::Later };
+        let mut sync =
+            if must_sync { FsyncUrgency::Scheduled } else { FsyncUrgency::WithNextFsync };
         let has_body = range.is_some() || installed.is_some();
         if let Some(hard) = ready.hs() {
-            let stored = group.raw.store().hard_state();
+            let stored = group.raw_node.store().hard_state();
             if must_sync && (hard.term, hard.vote) != (stored.term, stored.vote) {
-                sync = SyncMode::Now;
+                sync = FsyncUrgency::Now;
             }
-            group.raw.mut_store().set_hard_state(hard.clone());
+            group.raw_node.mut_store().set_hard_state(hard.clone());
             group.commit_unwritten = true;
         }
         if !must_sync && !has_body {
             return false;
         }
-        if self.plants.hardstate_without_sync && !has_body {
-            sync = SyncMode::Later;
+        if self.injected_bugs.hardstate_without_sync && !has_body {
+            sync = FsyncUrgency::WithNextFsync;
         }
         if installed.is_some() {
-            sync = SyncMode::Now;
+            sync = FsyncUrgency::Now;
         }
-        self.write_hard(group_index);
-        self.layout.close_batch(sync);
+        self.write_hard_state(group_index);
+        self.wal_layout.close_batch(sync);
         if let Some((first, last, term_last)) = range {
             let chain_last = self.groups[group_index]
-                .raw
+                .raw_node
                 .store()
                 .position_at(last)
                 .expect("appended above")
-                .chain;
+                .chain_hash;
             let event = RaftEvent::Appended { group: id, first, last, term_last, chain_last };
             self.host.emit(event);
-            self.groups[group_index].on_changes_appended(&self.host, &changes);
+            self.groups[group_index].on_conf_changes_appended(&self.host, &changes);
         }
-        self.emit_rolled_segments();
+        self.report_segment_rolls();
         true
     }
 
     /// Adds the hard state to the batch.
-    fn write_hard(&mut self, group_index: usize) {
+    fn write_hard_state(&mut self, group_index: usize) {
         let group = &mut self.groups[group_index];
-        let mut hard = group.raw.store().hard_state().clone();
-        if self.plants.vote_not_persisted {
+        let mut hard = group.raw_node.store().hard_state().clone();
+        if self.injected_bugs.vote_not_persisted {
             hard.vote = 0;
         }
-        self.layout.hard(group.id, &hard);
+        self.wal_layout.add_hard_state(group.id, &hard);
         group.commit_unwritten = false;
     }
 
-    fn emit_rolled_segments(&mut self) {
-        for SegmentRoll { segment, segments, bytes } in self.layout.pending_rolls.drain(..) {
-            let bytes_total = bytes;
+    fn report_segment_rolls(&mut self) {
+        for SegmentRoll { segment, segment_count: segments, total_wal_bytes } in
+            self.wal_layout.unreported_rolls.drain(..)
+        {
+            let bytes_total = total_wal_bytes;
             self.host.emit(RaftEvent::WalRolled { group: 0, segment, segments, bytes_total });
         }
     }
 
     /// Writes the commit index if no batch has included it yet. Called at shutdown.
-    pub(crate) fn write_commit(&mut self, group_index: usize) {
+    pub(crate) fn write_commit_index(&mut self, group_index: usize) {
         if self.groups[group_index].commit_unwritten {
-            self.write_hard(group_index);
-            self.layout.close_batch(SyncMode::Later);
-            self.emit_rolled_segments();
+            self.write_hard_state(group_index);
+            self.wal_layout.close_batch(FsyncUrgency::WithNextFsync);
+            self.report_segment_rolls();
         }
     }
 
     /// Hands committed entries to the state machine.
-    fn commit(&mut self, group_index: usize, ready: &mut Ready) {
+    fn dispatch_committed_entries(&mut self, group_index: usize, ready: &mut Ready) {
         let mut entries = ready.take_committed_entries();
         let group = &mut self.groups[group_index];
-        if self.plants.uncommitted_applied {
-            entries = group.entries_including_uncommitted(entries);
+        if self.injected_bugs.uncommitted_applied {
+            entries = group.with_uncommitted_entries(entries);
         }
-        let committed = group.raw.raft.raft_log.committed;
+        let committed = group.raw_node.raft.raft_log.committed;
         // Uses `!=` rather than `>` so that checks can detect a commit index that decreases.
-        if committed != group.committed {
-            group.committed = committed;
-            if let Some(LogPosition { index, term, chain }) =
-                group.raw.store().position_at(committed)
+        if committed != group.commit_index {
+            group.commit_index = committed;
+            if let Some(LogPosition { index, term, chain_hash: chain }) =
+                group.raw_node.store().position_at(committed)
             {
                 self.host.emit(RaftEvent::Committed { group: group.id, index, term, chain });
             }
         }
         let Some(last) = entries.last() else { return };
-        let mark =
-            group.raw.store().position_at(last.index).expect("committed entries are in the log");
-        let waiters = group.take_waiters_up_to(mark.index);
-        let conf = group.apply_committed_changes(&self.host, &entries);
-        if conf.is_some() {
-            self.shared.set_members(group_index, &group.membership);
+        let mark = group
+            .raw_node
+            .store()
+            .position_at(last.index)
+            .expect("committed entries are in the log");
+        let proposals = group.take_waiters_up_to(mark.index);
+        let new_conf_state = group.apply_committed_conf_changes(&self.host, &entries);
+        if new_conf_state.is_some() {
+            self.shared.set_membership(group_index, &group.membership);
         }
-        self.apply_jobs.push(ApplyJob::Entries {
+        self.unsent_apply_jobs.push(ApplyJob::CommittedEntries {
             group: group.id,
             entries,
-            position: mark,
-            conf,
-            waiters,
+            end_position: mark,
+            new_conf_state,
+            proposals,
         });
     }
 
@@ -234,10 +240,12 @@ impl Driver {
         number: u64,
         messages: Vec<Message>,
     ) -> Vec<Message> {
-        let plants = self.plants;
+        let plants = self.injected_bugs;
         let disk_timeout = self.config.disk_stall_timeout();
-        let disk_stalled =
-            self.pending_writes.front().is_some_and(|o| self.now.since(o.since) >= disk_timeout);
+        let disk_stalled = self
+            .pending_writes
+            .front()
+            .is_some_and(|o| self.now.since(o.queued_at) >= disk_timeout);
         let send_vote_requests =
             !disk_stalled && self.groups[group_index].begin_early_vote_request(number, &messages);
         let bug_injected =
@@ -256,32 +264,39 @@ impl Driver {
         };
         let (now, later): (Vec<Message>, Vec<Message>) =
             messages.into_iter().partition(can_send_now);
-        let ack = self.greatest_ack(group_index, &now);
-        self.send_with_ack(group_index, now, ack);
+        let ack = self.highest_append_ack(group_index, &now);
+        self.send_and_report_ack(group_index, now, ack);
         later
     }
 
     /// Returns the highest append acknowledgement in `messages`, with the WAL position that it
     /// depends on.
-    fn greatest_ack(&self, group_index: usize, messages: &[Message]) -> Option<Ack> {
-        let store = self.groups[group_index].raw.store();
+    fn highest_append_ack(&self, group_index: usize, messages: &[Message]) -> Option<AppendAck> {
+        let store = self.groups[group_index].raw_node.store();
         let acks = messages.iter().filter(|m| {
             m.get_msg_type() == MessageType::MsgAppendResponse && !m.reject && m.index > 0
         });
         let ack = |m: &Message| {
             let place = store.wal_location(m.index, m.term)?;
-            Some(Ack { term: m.term, index: m.index, to: m.to, location: place })
+            Some(AppendAck { term: m.term, index: m.index, to: m.to, wal_location: place })
         };
         acks.filter_map(ack).max_by_key(|a| a.index)
     }
 
-    fn send_with_ack(&mut self, group_index: usize, messages: Vec<Message>, ack: Option<Ack>) {
-        if let Some(Ack { term, index, to, location: place }) = ack {
+    fn send_and_report_ack(
+        &mut self,
+        group_index: usize,
+        messages: Vec<Message>,
+        ack: Option<AppendAck>,
+    ) {
+        if let Some(AppendAck { term, index, to, wal_location: place }) = ack {
             let wal_segment = place.segment;
-            let wal_end = place.end;
+            let wal_end = place.end_offset;
             let group = &mut self.groups[group_index];
             // Emit no event for an exact repeat of the previous acknowledgement.
-            if std::mem::replace(&mut group.last_ack, (term, index, to)) != (term, index, to) {
+            if std::mem::replace(&mut group.last_reported_ack, (term, index, to))
+                != (term, index, to)
+            {
                 let group = group.id;
                 let event = RaftEvent::AppendAcked { group, term, index, to, wal_segment, wal_end };
                 self.host.emit(event);
@@ -293,32 +308,34 @@ impl Driver {
     }
 
     /// Records that all batches up to `seq` are durable.
-    pub(crate) fn persisted(&mut self, seq: u64) {
-        self.layout.persisted(seq);
-        self.written(seq);
+    pub(crate) fn on_wal_persisted(&mut self, seq: u64) {
+        self.wal_layout.mark_persisted(seq);
+        self.on_wal_written(seq);
     }
 
     /// Completes the work that was waiting for batches up to `seq`, which now count as stored.
-    pub(crate) fn written(&mut self, seq: u64) {
+    pub(crate) fn on_wal_written(&mut self, seq: u64) {
         while self.pending_writes.front().is_some_and(|o| o.seq <= seq) {
             let done = self.pending_writes.pop_front().expect("checked above");
-            self.groups[done.group].pending_writes -= 1;
-            self.complete(done.group, done.completion);
-            self.mark_dirty(done.group);
+            self.groups[done.group_index].pending_wal_batches -= 1;
+            self.run_write_completion(done.group_index, done.completion);
+            self.mark_group_dirty(done.group_index);
         }
     }
 
-    fn complete(&mut self, group_index: usize, completes: Completion) {
+    fn run_write_completion(&mut self, group_index: usize, completes: WalCompletion) {
         match completes {
-            Completion::Ready { number, messages, ack, installed } => {
-                self.groups[group_index].raw.on_persist_ready(number);
+            WalCompletion::Ready { number, messages, ack, installed_snapshot } => {
+                self.groups[group_index].raw_node.on_persist_ready(number);
                 self.groups[group_index].release_vote_responses(&self.host, self.now, number);
-                self.send_with_ack(group_index, messages, ack);
-                if let Some(mark) = installed {
-                    self.finish_install(group_index, mark);
+                self.send_and_report_ack(group_index, messages, ack);
+                if let Some(mark) = installed_snapshot {
+                    self.finish_snapshot_install(group_index, mark);
                 }
             }
-            Completion::SnapshotRecord(taken) => self.snapshot_durable(group_index, taken),
+            WalCompletion::SnapshotRecord(taken) => {
+                self.on_snapshot_record_durable(group_index, taken)
+            }
         }
         self.groups[group_index].update_durable_term();
         self.groups[group_index].finish_sole_voter_election(&self.host);
@@ -327,84 +344,85 @@ impl Driver {
     /// Finishes installing a peer's snapshot, after which the log restarts. Raft treats the
     /// snapshot as applied immediately. This is safe because the apply task preserves order, and
     /// Raft uses the applied index only for membership changes.
-    fn finish_install(&mut self, group_index: usize, mark: LogPosition) {
+    fn finish_snapshot_install(&mut self, group_index: usize, mark: LogPosition) {
         let group = &mut self.groups[group_index];
-        group.raw.mut_store().set_durable_snapshot(mark);
+        group.raw_node.mut_store().set_durable_snapshot(mark);
         // If another snapshot has arrived in the meantime, installation continues.
-        group.installing = group.raw.store().snapshot_position() != mark;
+        group.installing_snapshot = group.raw_node.store().snapshot_position() != mark;
         group.advance_applied(mark.index);
-        self.compact(group_index);
+        self.compact_wal_and_snapshots(group_index);
     }
 
     /// Handles a local snapshot whose file is complete. It must be recorded in the WAL before
     /// anything is removed.
-    pub(crate) fn snapshot_taken(&mut self, taken: CompletedSnapshot) {
+    pub(crate) fn on_snapshot_taken(&mut self, taken: CompletedSnapshot) {
         let group_index = self
             .groups
             .binary_search_by_key(&taken.group, |g| g.id)
             .expect("the group is hosted on this node");
-        let store = self.groups[group_index].raw.store();
-        if taken.mark.index <= store.snapshot_position().index {
-            self.replicas[&taken.group].lock().snapshotting = false;
+        let store = self.groups[group_index].raw_node.store();
+        if taken.position.index <= store.snapshot_position().index {
+            self.replicas[&taken.group].lock().is_snapshotting = false;
             return;
         }
-        self.layout.mark(taken.group, taken.mark, &taken.conf);
-        self.layout.close_batch(SyncMode::Now);
-        self.emit_rolled_segments();
-        let seq = self.layout.seq();
-        self.groups[group_index].pending_writes += 1;
-        let completes = Completion::SnapshotRecord(taken);
-        let since = self.now;
-        self.pending_writes.push_back(PendingWrite {
+        self.wal_layout.add_snapshot_mark(taken.group, taken.position, &taken.conf);
+        self.wal_layout.close_batch(FsyncUrgency::Now);
+        self.report_segment_rolls();
+        let seq = self.wal_layout.last_batch_seq();
+        self.groups[group_index].pending_wal_batches += 1;
+        let completes = WalCompletion::SnapshotRecord(taken);
+        let queued_at = self.now;
+        self.pending_writes.push_back(PendingWalWrite {
             seq,
-            since,
-            group: group_index,
+            queued_at,
+            group_index,
             completion: completes,
         });
     }
 
-    fn snapshot_durable(&mut self, group_index: usize, taken: CompletedSnapshot) {
-        let CompletedSnapshot { group, mark, conf, bytes, started, serialized } = taken;
-        self.replicas[&group].lock().snapshotting = false;
+    fn on_snapshot_record_durable(&mut self, group_index: usize, taken: CompletedSnapshot) {
+        let CompletedSnapshot { group, position, conf, file_len: bytes, started_at, serialized_at } =
+            taken;
+        self.replicas[&group].lock().is_snapshotting = false;
         let state = &mut self.groups[group_index];
         // The state machine had reached this index when it was serialised. Raft must no longer read
         // earlier entries.
-        state.applied = state.applied.max(mark.index);
-        state.advance_applied(mark.index);
-        let store = state.raw.mut_store();
-        store.set_durable_snapshot(mark);
-        if mark.index > store.snapshot_position().index {
-            store.record_snapshot(mark, conf, self.config.keep_entries);
+        state.applied_index = state.applied_index.max(position.index);
+        state.advance_applied(position.index);
+        let store = state.raw_node.mut_store();
+        store.set_durable_snapshot(position);
+        if position.index > store.snapshot_position().index {
+            store.record_snapshot(position, conf, self.config.keep_entries);
         }
-        let took_ns = host::unit::nanos(self.host.now().since(started));
-        let serialized_ns = host::unit::nanos(serialized.since(started));
-        let index = mark.index;
+        let took_ns = host::unit::nanos(self.host.now().since(started_at));
+        let serialized_ns = host::unit::nanos(serialized_at.since(started_at));
+        let index = position.index;
         let done = RaftEvent::SnapshotFinished { group, index, bytes, took_ns, serialized_ns };
         self.host.emit(done);
-        self.compact(group_index);
+        self.compact_wal_and_snapshots(group_index);
     }
 
     /// Removes the segments and snapshots that the group's newest durable snapshot supersedes.
     /// Keeps older snapshots that the apply task may still have to install.
-    fn compact(&mut self, group_index: usize) {
+    fn compact_wal_and_snapshots(&mut self, group_index: usize) {
         let group = &self.groups[group_index];
         let id = group.id;
-        let durable = group.raw.store().durable_snapshot().index;
-        let before = durable.min(group.applied);
+        let durable = group.raw_node.store().durable_snapshot().index;
+        let before_index = durable.min(group.applied_index);
         let groups = &self.groups;
-        let plants = self.plants;
+        let plants = self.injected_bugs;
         let durable = |id: u32| match groups.binary_search_by_key(&id, |g| g.id) {
             // Applied state is only in memory, and a restart begins at the snapshot. The `raft`
             // crate's example compacts to the applied index because it stores nothing on disk.
-            Ok(group_index) if plants.log_compacted_to_applied => groups[group_index].applied,
-            Ok(group_index) => groups[group_index].raw.store().durable_snapshot().index,
+            Ok(group_index) if plants.log_compacted_to_applied => groups[group_index].applied_index,
+            Ok(group_index) => groups[group_index].raw_node.store().durable_snapshot().index,
             Err(_) => 0,
         };
-        if !self.plants.log_never_compacted
-            && let Some((first, bytes_removed)) = self.layout.compact(durable)
+        if !self.injected_bugs.log_never_compacted
+            && let Some((first, bytes_removed)) = self.wal_layout.compact(durable)
         {
             self.host.emit(RaftEvent::Compacted { group: 0, first, bytes_removed });
         }
-        let _ = self.snapshot_jobs.push(SnapshotJob::Clean { group: id, before });
+        let _ = self.snapshot_jobs.push(SnapshotJob::RemoveOld { group: id, before_index });
     }
 }

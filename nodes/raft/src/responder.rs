@@ -5,10 +5,10 @@
 
 use crate::ProposeError;
 
-type Callback<T> = Box<dyn FnOnce(Result<T, ProposeError>) + Send>;
+type ResponseCallback<T> = Box<dyn FnOnce(Result<T, ProposeError>) + Send>;
 
 /// A caller's callback. It is called exactly once.
-pub(crate) struct Responder<T>(Option<Callback<T>>);
+pub(crate) struct Responder<T>(Option<ResponseCallback<T>>);
 
 impl<T> Responder<T> {
     pub(crate) fn new(

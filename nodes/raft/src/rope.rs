@@ -6,43 +6,43 @@ use bytes::Bytes;
 use host::Chunks;
 
 /// A reader over a rope.
-pub struct Reader<'a> {
+pub struct RopeReader<'a> {
     rope: &'a Chunks,
-    part: usize,
+    part_index: usize,
     /// Offset within the current part.
-    offset: usize,
-    left: u64,
-    read: u64,
+    offset_in_part: usize,
+    bytes_left: u64,
+    bytes_read: u64,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> RopeReader<'a> {
     /// Creates a reader at the start of `rope`.
     #[inline]
-    pub fn new(rope: &'a Chunks) -> Reader<'a> {
-        Reader { rope, part: 0, offset: 0, left: rope.len(), read: 0 }
+    pub fn new(rope: &'a Chunks) -> RopeReader<'a> {
+        RopeReader { rope, part_index: 0, offset_in_part: 0, bytes_left: rope.len(), bytes_read: 0 }
     }
 
     /// Bytes not read yet.
     pub fn left(&self) -> u64 {
-        self.left
+        self.bytes_left
     }
 
     /// Bytes read so far.
     pub fn position(&self) -> u64 {
-        self.read
+        self.bytes_read
     }
 
     /// Reads the next `n` bytes. Returns `None` and consumes nothing if fewer remain.
     pub fn take(&mut self, n: u64) -> Option<Bytes> {
-        if n > self.left {
+        if n > self.bytes_left {
             return None;
         }
         let n = usize::try_from(n).expect("bounded by what is in memory");
-        let Some(part) = self.rope.part(self.part).filter(|_| n > 0) else {
+        let Some(part) = self.rope.part(self.part_index).filter(|_| n > 0) else {
             return Some(Bytes::new());
         };
-        if n <= part.len() - self.offset {
-            let out = part.slice(self.offset..self.offset + n);
+        if n <= part.len() - self.offset_in_part {
+            let out = part.slice(self.offset_in_part..self.offset_in_part + n);
             self.advance(part, n);
             return Some(out);
         }
@@ -52,36 +52,49 @@ impl<'a> Reader<'a> {
     }
 
     /// Like `take`, but returns a rope and never copies.
-    pub fn rope(&mut self, n: u64) -> Option<Chunks> {
-        let end = self.left.checked_sub(n)?;
+    pub fn take_rope(&mut self, n: u64) -> Option<Chunks> {
+        let end = self.bytes_left.checked_sub(n)?;
         let mut out = Chunks::new();
-        while self.left > end {
-            let part = self.rope.part(self.part).expect("the remaining length was checked");
-            let step = (self.left - end).min((part.len() - self.offset) as u64) as usize;
-            out.push(part.slice(self.offset..self.offset + step));
+        while self.bytes_left > end {
+            let part = self.rope.part(self.part_index).expect("the remaining length was checked");
+            let step =
+                (self.bytes_left - end).min((part.len() - self.offset_in_part) as u64) as usize;
+            out.push(part.slice(self.offset_in_part..self.offset_in_part + step));
             self.advance(part, step);
         }
         Some(out)
     }
 
+    /// The released name of [`Self::take_rope`].
+    #[doc(hidden)]
+    pub fn rope(&mut self, n: u64) -> Option<Chunks> {
+        self.take_rope(n)
+    }
+
     /// Like `take`, but copies `N` bytes into an array. For short, temporary values.
     #[inline]
-    pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub fn take_array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let mut out = [0; N];
-        if N as u64 > self.left {
+        if N as u64 > self.bytes_left {
             return None;
         }
         self.copy_to(&mut out);
         Some(out)
     }
 
+    /// The released name of [`Self::take_array`].
+    #[doc(hidden)]
+    pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.take_array()
+    }
+
     #[inline]
     fn copy_to(&mut self, mut out: &mut [u8]) {
         while !out.is_empty() {
-            let part = self.rope.part(self.part).expect("the remaining length was checked");
-            let step = out.len().min(part.len() - self.offset);
+            let part = self.rope.part(self.part_index).expect("the remaining length was checked");
+            let step = out.len().min(part.len() - self.offset_in_part);
             let (head, rest) = out.split_at_mut(step);
-            head.copy_from_slice(&part[self.offset..self.offset + step]);
+            head.copy_from_slice(&part[self.offset_in_part..self.offset_in_part + step]);
             out = rest;
             self.advance(part, step);
         }
@@ -89,20 +102,20 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn advance(&mut self, part: &Bytes, n: usize) {
-        self.left -= n as u64;
-        self.read += n as u64;
-        self.offset += n;
-        if self.offset == part.len() {
-            self.part += 1;
-            self.offset = 0;
+        self.bytes_left -= n as u64;
+        self.bytes_read += n as u64;
+        self.offset_in_part += n;
+        if self.offset_in_part == part.len() {
+            self.part_index += 1;
+            self.offset_in_part = 0;
         }
     }
 }
 
 /// Reads little-endian integers sequentially from a slice.
-pub struct Numbers<'a>(pub &'a [u8]);
+pub struct LittleEndianReader<'a>(pub &'a [u8]);
 
-impl<'a> Numbers<'a> {
+impl<'a> LittleEndianReader<'a> {
     /// The next `n` bytes.
     #[inline]
     pub fn bytes(&mut self, n: usize) -> Option<&'a [u8]> {
@@ -131,6 +144,12 @@ impl<'a> Numbers<'a> {
     }
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::LittleEndianReader as Numbers;
+#[doc(hidden)]
+pub use self::RopeReader as Reader;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -147,13 +166,13 @@ mod tests {
             for part in parts {
                 rope.push(part.into());
             }
-            let mut reader = Reader::new(&rope);
+            let mut reader = RopeReader::new(&rope);
             let mut at = 0usize;
             for n in takes {
                 let few = |few: [u8; 3]| Bytes::copy_from_slice(&few);
                 let taken = match n {
-                    3 => reader.array().map(few),
-                    5.. => reader.rope(n).map(|rope| rope.to_bytes()),
+                    3 => reader.take_array().map(few),
+                    5.. => reader.take_rope(n).map(|rope| rope.to_bytes()),
                     _ => reader.take(n),
                 };
                 match taken {

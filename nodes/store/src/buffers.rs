@@ -15,64 +15,71 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use host::{Host, Memory, Mutex, Reservation};
 
-use crate::config::{self, Own};
+use crate::config::{self, StoreSettings};
 
 /// A node's buffers. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Buffers(Arc<Inner>);
+pub(crate) struct BufferMemoryModel(Arc<BufferMemoryState>);
 
-struct Inner {
+struct BufferMemoryState {
     memory: Memory,
-    fresh: bool,
+    allocates_per_use: bool,
     /// Bytes of memory per byte of text: 2 for UTF-16, otherwise 1.
-    width: u64,
+    bytes_per_text_byte: u64,
     /// The size of the pooled buffer.
-    largest: AtomicU64,
-    pool: Mutex<Option<Reservation>>,
+    pooled_buffer_bytes: AtomicU64,
+    pooled_reservation: Mutex<Option<Reservation>>,
 }
 
-impl Buffers {
+impl BufferMemoryModel {
     /// Creates pooled or fresh buffers, depending on the settings.
-    pub(crate) fn new(host: &Host, settings: &Own) -> Buffers {
-        let largest = AtomicU64::new(0);
-        let pool = Mutex::new(None);
+    pub(crate) fn new(host: &Host, settings: &StoreSettings) -> BufferMemoryModel {
+        let pooled_buffer_bytes = AtomicU64::new(0);
+        let pooled_reservation = Mutex::new(None);
         let memory = host.memory();
-        let fresh = settings.buffers == config::Buffers::Fresh;
-        let width = if settings.strings == config::Strings::Utf16 { 2 } else { 1 };
-        Buffers(Arc::new(Inner { memory, fresh, width, largest, pool }))
+        let allocates_per_use = settings.buffers == config::BufferAllocation::Fresh;
+        let bytes_per_text_byte =
+            if settings.strings == config::StringEncoding::Utf16 { 2 } else { 1 };
+        BufferMemoryModel(Arc::new(BufferMemoryState {
+            memory,
+            allocates_per_use,
+            bytes_per_text_byte,
+            pooled_buffer_bytes,
+            pooled_reservation,
+        }))
     }
 
     /// Accounts for a temporary string that holds a value of `bytes` bytes.
     pub(crate) fn allocate_text(&self, what: &'static str, bytes: u64) -> io::Result<()> {
-        self.allocate(what, bytes.saturating_mul(self.0.width))
+        self.allocate(what, bytes.saturating_mul(self.0.bytes_per_text_byte))
     }
 
     /// Reserves memory for a value loaded as a string, until the reservation is dropped.
     pub(crate) fn reserve_text(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
-        self.0.memory.claim(what, bytes.saturating_mul(self.0.width))
+        self.0.memory.reserve(what, bytes.saturating_mul(self.0.bytes_per_text_byte))
     }
 
     /// Whether each use allocates a new buffer.
-    pub(crate) fn are_fresh(&self) -> bool {
-        self.0.fresh
+    pub(crate) fn allocates_per_use(&self) -> bool {
+        self.0.allocates_per_use
     }
 
     /// Accounts for a temporary buffer of `bytes` bytes: allocates it, or grows the pooled buffer
     /// if needed.
     pub(crate) fn allocate(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         let inner = &*self.0;
-        if inner.fresh {
-            return inner.memory.allocate(what, bytes);
+        if inner.allocates_per_use {
+            return inner.memory.allocate_transient(what, bytes);
         }
-        if bytes <= inner.largest.load(Ordering::Relaxed) {
+        if bytes <= inner.pooled_buffer_bytes.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let mut pool = inner.pool.lock();
+        let mut pool = inner.pooled_reservation.lock();
         match &mut *pool {
-            Some(reservation) => reservation.set(bytes)?,
-            none => *none = Some(inner.memory.claim("buffer", bytes)?),
+            Some(reservation) => reservation.resize(bytes)?,
+            none => *none = Some(inner.memory.reserve("buffer", bytes)?),
         }
-        inner.largest.store(bytes, Ordering::Relaxed);
+        inner.pooled_buffer_bytes.store(bytes, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -18,12 +18,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Addr, Host, Members};
 
-use crate::command::{Action, MAX_KEY, Origin};
-use crate::requester::{Contact, RequestResult, Requester, Timeouts};
-pub use crate::requester::{DuplicateRequest, Pauses, RetryPolicy};
+use crate::command::{CommandOrigin, MAX_KEY_LEN, WriteAction};
+pub use crate::requester::{Backoff, DuplicateRequest, RetryPolicy};
+use crate::requester::{LeaderContact, OperationTimeouts, RequestResult, RetryingRequester};
 pub use crate::wire::Item;
-use crate::wire::{MAX_IDS, Reply, Request};
-pub use raft_driver::members::{Membership, Target};
+use crate::wire::{MAX_MEMBER_IDS, Reply, Request};
+pub use raft_driver::members::{Membership, TargetMembership};
 
 /// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub enum GetResult {
 
 /// The result of [`Client::range`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Listing {
+pub enum RangeResult {
     /// The items in the range.
     Items {
         /// The items in key order, all read at the same point in time.
@@ -95,25 +95,26 @@ pub struct Status {
 }
 
 /// Failure reason: some nodes replied, but no leader did.
-pub const NO_LEADER: &str = "no leader in time";
+pub const REASON_NO_LEADER: &str = "no leader in time";
 /// Failure reason: no node replied.
-pub const NO_REPLY: &str = "no node answered in time";
+pub const REASON_NO_REPLY: &str = "no node answered in time";
 /// Failure reason: a node redirected to a leader that is not in the client's member list.
-pub const UNKNOWN_LEADER: &str = "the leader is not among the given members; add its address";
-const KEY_TOO_LONG: &str = "the key is too long";
+pub const REASON_UNKNOWN_LEADER: &str =
+    "the leader is not among the given members; add its address";
+const REASON_KEY_TOO_LONG: &str = "the key is too long";
 
 /// A client of the store, with one connection and one session.
 pub struct Client {
-    requester: Requester,
+    requester: RetryingRequester,
     id: u64,
-    session: Option<Session>,
+    session: Option<ClientSession>,
 }
 
 /// An open session.
-struct Session {
+struct ClientSession {
     id: u64,
     /// The sequence number of the last command.
-    sequence: u64,
+    last_sequence: u64,
 }
 
 impl Client {
@@ -123,7 +124,7 @@ impl Client {
     /// # Panics
     /// If there are no members.
     pub fn new(host: Host, members: Members, id: u64) -> Client {
-        Client { requester: Requester::new(host, members, id), id, session: None }
+        Client { requester: RetryingRequester::new(host, members, id), id, session: None }
     }
 
     /// Sets a function that the client calls before each attempt to get its retry policy.
@@ -149,18 +150,18 @@ impl Client {
     /// Finds the leader and opens a session, so that the first command does not have to. Returns
     /// false on failure, in which case the first command tries again.
     pub async fn connect(&mut self, within: Duration) -> bool {
-        let timeouts = self.requester.timeouts(within);
+        let timeouts = self.requester.timeouts_from_now(within);
         self.next_sequence(timeouts).await.is_ok()
     }
 
     /// Writes a value. `op` is the caller's id for this operation, and is stored with the value.
     pub async fn put(&mut self, key: &[u8], op: u64, value: Bytes, within: Duration) -> Outcome {
-        self.command(Action::Put, key, op, value, within).await
+        self.send_command(WriteAction::Put, key, op, value, within).await
     }
 
     /// Deletes a key. Succeeds even if the key does not exist.
     pub async fn delete(&mut self, key: &[u8], op: u64, within: Duration) -> Outcome {
-        self.command(Action::Delete, key, op, Bytes::new(), within).await
+        self.send_command(WriteAction::Delete, key, op, Bytes::new(), within).await
     }
 
     /// Writes a value if the key is at version `expected`. 0 means that the key must not exist.
@@ -172,43 +173,62 @@ impl Client {
         value: Bytes,
         within: Duration,
     ) -> Outcome {
-        self.command(Action::CompareAndSet { expected }, key, op, value, within).await
+        self.send_command(
+            WriteAction::CompareAndSet { expected_version: expected },
+            key,
+            op,
+            value,
+            within,
+        )
+        .await
     }
 
     /// Reads a key. The read is linearizable.
     pub async fn get(&mut self, key: &[u8], within: Duration) -> GetResult {
-        if key.len() > MAX_KEY {
+        if key.len() > MAX_KEY_LEN {
             return GetResult::Missing;
         }
         let request = Request::Get { key: Bytes::copy_from_slice(key) };
-        let timeouts = self.requester.timeouts(within);
-        let result = self.requester.send(&request, timeouts).await;
-        match result.reply {
-            Some(Reply::Value { version, client, op, value }) => {
+        let timeouts = self.requester.timeouts_from_now(within);
+        let result = self.requester.send_with_retries(&request, timeouts).await;
+        match result.definite_reply {
+            Some(Reply::Value { version, client_id: client, op_id: op, value }) => {
                 GetResult::Value { version, client, op, value }
             }
-            Some(Reply::Missing) => GetResult::Missing,
-            Some(Reply::Rejected { reason: rule }) => GetResult::Fail(rule.text()),
+            Some(Reply::KeyNotFound) => GetResult::Missing,
+            Some(Reply::Rejected { reason: rule }) => GetResult::Fail(rule.message()),
             Some(_) => GetResult::Fail("unexpected reply from the node"),
-            None => GetResult::Fail(no_reply_reason(result.contact)),
+            None => GetResult::Fail(no_reply_reason(result.leader_contact)),
         }
     }
 
     /// Reads at most `limit` keys in `from..to`. An empty `to` means no upper bound. The read is
     /// linearizable.
-    pub async fn range(&mut self, from: &[u8], to: &[u8], limit: u32, within: Duration) -> Listing {
-        if from.len().max(to.len()) > MAX_KEY {
-            return Listing::Fail(KEY_TOO_LONG);
+    pub async fn range(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        limit: u32,
+        within: Duration,
+    ) -> RangeResult {
+        if from.len().max(to.len()) > MAX_KEY_LEN {
+            return RangeResult::Fail(REASON_KEY_TOO_LONG);
         }
-        let from = Bytes::copy_from_slice(from);
+        let start_key = Bytes::copy_from_slice(from);
         let to = Bytes::copy_from_slice(to);
-        let timeouts = self.requester.timeouts(within);
-        let result = self.requester.send(&Request::Range { from, to, limit }, timeouts).await;
-        match result.reply {
-            Some(Reply::Listing { items, more }) => Listing::Items { items, more },
-            Some(Reply::Rejected { reason: rule }) => Listing::Fail(rule.text()),
-            Some(_) => Listing::Fail("unexpected reply from the node"),
-            None => Listing::Fail(no_reply_reason(result.contact)),
+        let timeouts = self.requester.timeouts_from_now(within);
+        let result = self
+            .requester
+            .send_with_retries(
+                &Request::Range { start_key, end_key: to, max_items: limit },
+                timeouts,
+            )
+            .await;
+        match result.definite_reply {
+            Some(Reply::RangeItems { items, has_more: more }) => RangeResult::Items { items, more },
+            Some(Reply::Rejected { reason: rule }) => RangeResult::Fail(rule.message()),
+            Some(_) => RangeResult::Fail("unexpected reply from the node"),
+            None => RangeResult::Fail(no_reply_reason(result.leader_contact)),
         }
     }
 
@@ -227,9 +247,13 @@ impl Client {
     /// If `at` is out of range.
     pub async fn status_at(&mut self, at: usize, within: Duration) -> io::Result<(u64, Status)> {
         match self.requester.send_to_node(at, &Request::Status, within).await? {
-            Reply::Status { me, leader, index, hash, keys } => {
-                Ok((me, Status { leader, index, hash, keys }))
-            }
+            Reply::Status {
+                member_id,
+                leader,
+                applied_index: index,
+                state_hash: hash,
+                key_count: keys,
+            } => Ok((member_id, Status { leader, index, hash, keys })),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
@@ -246,7 +270,7 @@ impl Client {
     ) -> io::Result<Vec<(u64, Addr)>> {
         let invalid_reply = || io::Error::from(io::ErrorKind::InvalidData);
         let Reply::Addresses(all) =
-            self.requester.send_to_node(at, &Request::Addresses, within).await?
+            self.requester.send_to_node(at, &Request::GetAddresses, within).await?
         else {
             return Err(invalid_reply());
         };
@@ -259,93 +283,119 @@ impl Client {
 
     /// Transfers leadership to the member `to`. Also succeeds if `to` is already the leader, or if
     /// a different member became leader meanwhile.
+    pub async fn transfer_leadership(&mut self, to: u64, within: Duration) -> Outcome {
+        let timeouts = self.requester.timeouts_from_now(within);
+        command_outcome(
+            self.requester.send_with_retries(&Request::TransferLeadership { to }, timeouts).await,
+        )
+    }
+
+    /// The released name of [`Self::transfer_leadership`].
+    #[doc(hidden)]
     pub async fn transfer(&mut self, to: u64, within: Duration) -> Outcome {
-        let timeouts = self.requester.timeouts(within);
-        outcome(self.requester.send(&Request::Transfer { to }, timeouts).await)
+        self.transfer_leadership(to, within).await
     }
 
     /// Fetches the cluster's membership from the leader.
     pub async fn members(&mut self, within: Duration) -> Result<Membership, &'static str> {
-        let timeouts = self.requester.timeouts(within);
-        let result = self.requester.send(&Request::Members, timeouts).await;
-        match result.reply {
-            Some(Reply::Members(members)) => Ok(members),
+        let timeouts = self.requester.timeouts_from_now(within);
+        let result = self.requester.send_with_retries(&Request::GetMembership, timeouts).await;
+        match result.definite_reply {
+            Some(Reply::Membership(members)) => Ok(members),
             Some(_) => Err("unexpected reply from the node"),
-            None => Err(no_reply_reason(result.contact)),
+            None => Err(no_reply_reason(result.leader_contact)),
         }
     }
 
     /// Changes the cluster's membership to `target`. Returns `Ok` once it is in effect, with the
     /// log index of the change. The request is idempotent.
-    pub async fn change(&mut self, target: Target, within: Duration) -> Outcome {
-        if target.voters.len().max(target.learners.len()) > MAX_IDS {
+    pub async fn change_membership(
+        &mut self,
+        target: TargetMembership,
+        within: Duration,
+    ) -> Outcome {
+        if target.voters.len().max(target.learners.len()) > MAX_MEMBER_IDS {
             return Outcome::Fail("too many members");
         }
-        let timeouts = self.requester.timeouts(within);
-        outcome(self.requester.send(&Request::Change(target), timeouts).await)
+        let timeouts = self.requester.timeouts_from_now(within);
+        command_outcome(
+            self.requester.send_with_retries(&Request::ChangeMembership(target), timeouts).await,
+        )
     }
 
-    async fn command(
+    /// The released name of [`Self::change_membership`].
+    #[doc(hidden)]
+    pub async fn change(&mut self, target: TargetMembership, within: Duration) -> Outcome {
+        self.change_membership(target, within).await
+    }
+
+    async fn send_command(
         &mut self,
-        action: Action,
+        action: WriteAction,
         key: &[u8],
-        op: u64,
+        op_id: u64,
         value: Bytes,
         within: Duration,
     ) -> Outcome {
-        if key.len() > MAX_KEY {
-            return Outcome::Fail(KEY_TOO_LONG);
+        if key.len() > MAX_KEY_LEN {
+            return Outcome::Fail(REASON_KEY_TOO_LONG);
         }
         let key = Bytes::copy_from_slice(key);
-        let timeouts = self.requester.timeouts(within);
+        let timeouts = self.requester.timeouts_from_now(within);
         loop {
-            let (session, sequence) = match self.next_sequence(timeouts).await {
+            let (session_id, sequence) = match self.next_sequence(timeouts).await {
                 Ok(next) => next,
                 Err(why) => return Outcome::Fail(why),
             };
-            let origin = Origin { session, sequence, client: self.id, op };
+            let origin = CommandOrigin { session_id, sequence, client_id: self.id, op_id };
             let key = key.clone();
             let value = value.clone();
-            let result =
-                self.requester.send(&Request::Write { origin, action, key, value }, timeouts).await;
-            if result.reply == Some(Reply::NoSession) {
+            let result = self
+                .requester
+                .send_with_retries(&Request::Write { origin, action, key, value }, timeouts)
+                .await;
+            if result.definite_reply == Some(Reply::NoSession) {
                 self.session = None;
                 if !result.maybe_applied {
                     continue;
                 }
             }
-            return outcome(result);
+            return command_outcome(result);
         }
     }
 
     /// Returns the session id and the next sequence number, opening a session if needed. A lost
     /// attempt to open one may leave an unused session behind until it is evicted.
-    async fn next_sequence(&mut self, timeouts: Timeouts) -> Result<(u64, u64), &'static str> {
+    async fn next_sequence(
+        &mut self,
+        timeouts: OperationTimeouts,
+    ) -> Result<(u64, u64), &'static str> {
         let session = match &mut self.session {
             Some(session) => session,
             none => {
-                let result = self.requester.send(&Request::Open, timeouts).await;
-                let Some(Reply::Opened { session }) = result.reply else {
-                    return Err(no_reply_reason(result.contact));
+                let result =
+                    self.requester.send_with_retries(&Request::OpenSession, timeouts).await;
+                let Some(Reply::SessionOpened { session_id }) = result.definite_reply else {
+                    return Err(no_reply_reason(result.leader_contact));
                 };
-                none.insert(Session { id: session, sequence: 0 })
+                none.insert(ClientSession { id: session_id, last_sequence: 0 })
             }
         };
-        session.sequence += 1;
-        Ok((session.id, session.sequence))
+        session.last_sequence += 1;
+        Ok((session.id, session.last_sequence))
     }
 }
 
 /// Converts the result of a request into the command's outcome. A rejection covers only its own
 /// attempt. If an earlier attempt has an unknown outcome, only `Done` and `Mismatch` are
 /// conclusive, because the session stores them.
-fn outcome(result: RequestResult) -> Outcome {
-    match result.reply {
+fn command_outcome(result: RequestResult) -> Outcome {
+    match result.definite_reply {
         Some(Reply::Done { version }) => Outcome::Ok { version },
-        Some(Reply::Mismatch { version }) => Outcome::Mismatch { version },
+        Some(Reply::VersionMismatch { current_version: version }) => Outcome::Mismatch { version },
         _ if result.maybe_applied => Outcome::Unknown,
-        Some(Reply::Rejected { reason: rule }) => Outcome::Fail(rule.text()),
-        None => Outcome::Fail(no_reply_reason(result.contact)),
+        Some(Reply::Rejected { reason: rule }) => Outcome::Fail(rule.message()),
+        None => Outcome::Fail(no_reply_reason(result.leader_contact)),
         // A stale sequence number, or a reply of the wrong type. Neither is expected, and neither
         // proves that the command was not applied.
         Some(_) => Outcome::Unknown,
@@ -353,27 +403,33 @@ fn outcome(result: RequestResult) -> Outcome {
 }
 
 /// Returns the failure reason for a request that got no definite reply.
-fn no_reply_reason(contact: Contact) -> &'static str {
+fn no_reply_reason(contact: LeaderContact) -> &'static str {
     match contact {
-        Contact::NoReply => NO_REPLY,
-        Contact::NoLeader => NO_LEADER,
-        Contact::UnknownLeader => UNKNOWN_LEADER,
+        LeaderContact::NoReply => REASON_NO_REPLY,
+        LeaderContact::NoLeader => REASON_NO_LEADER,
+        LeaderContact::UnknownLeader => REASON_UNKNOWN_LEADER,
     }
 }
 
 // Released names.
 #[doc(hidden)]
+pub use self::Backoff as Pauses;
+#[doc(hidden)]
 pub use self::DuplicateRequest as Twice;
 #[doc(hidden)]
 pub use self::GetResult as Found;
 #[doc(hidden)]
-pub use self::NO_LEADER as LATE;
+pub use self::REASON_NO_LEADER as LATE;
 #[doc(hidden)]
-pub use self::NO_REPLY as NOBODY;
+pub use self::REASON_NO_REPLY as NOBODY;
+#[doc(hidden)]
+pub use self::REASON_UNKNOWN_LEADER as STRANGERS;
+#[doc(hidden)]
+pub use self::RangeResult as Listing;
 #[doc(hidden)]
 pub use self::RetryPolicy as Manners;
 #[doc(hidden)]
-pub use self::UNKNOWN_LEADER as STRANGERS;
+pub use self::TargetMembership as Target;
 
 #[cfg(test)]
 mod tests {
@@ -382,17 +438,21 @@ mod tests {
 
     #[test]
     fn outcome_is_unknown_without_a_definite_reply() {
-        let outcome_of = |reply, maybe_applied| {
-            outcome(RequestResult { reply, maybe_applied, contact: Contact::NoLeader })
+        let outcome_of = |definite_reply, maybe_applied| {
+            command_outcome(RequestResult {
+                definite_reply,
+                maybe_applied,
+                leader_contact: LeaderContact::NoLeader,
+            })
         };
         assert_eq!(outcome_of(Some(Reply::Done { version: 3 }), true), Outcome::Ok { version: 3 });
         let mismatch = Outcome::Mismatch { version: 0 };
-        assert_eq!(outcome_of(Some(Reply::Mismatch { version: 0 }), true), mismatch);
+        assert_eq!(outcome_of(Some(Reply::VersionMismatch { current_version: 0 }), true), mismatch);
         let refused = Reply::Rejected { reason: RejectReason::NoSuchMember };
-        let why = RejectReason::NoSuchMember.text();
+        let why = RejectReason::NoSuchMember.message();
         assert_eq!(outcome_of(Some(refused.clone()), false), Outcome::Fail(why));
-        assert_eq!(outcome_of(None, false), Outcome::Fail(NO_LEADER));
-        for reply in [None, Some(refused), Some(Reply::NoSession), Some(Reply::Stale)] {
+        assert_eq!(outcome_of(None, false), Outcome::Fail(REASON_NO_LEADER));
+        for reply in [None, Some(refused), Some(Reply::NoSession), Some(Reply::StaleSequence)] {
             assert_eq!(outcome_of(reply, true), Outcome::Unknown);
         }
     }

@@ -15,12 +15,12 @@
 //! exits if it does not know a kind.
 
 use bytes::{BufMut, Bytes};
-use raft_driver::rope::Numbers;
+use raft_driver::rope::LittleEndianReader;
 
 use crate::encoding::BodyFormat;
 
 /// Maximum key length in bytes.
-pub(crate) const MAX_KEY: usize = 1024;
+pub(crate) const MAX_KEY_LEN: usize = 1024;
 
 /// The low bits of the kind byte hold the action, and the high bits the body's format.
 const ACTION_MASK: u8 = 0x0f;
@@ -29,89 +29,89 @@ const LZ4_FLAG: u8 = 0x20;
 
 /// Identifies a command and the client that sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub(crate) struct CommandOrigin {
     /// The log index at which the session was opened.
-    pub(crate) session: u64,
+    pub(crate) session_id: u64,
     /// The command's sequence number in the session, starting at 1. A retry has the same number.
     pub(crate) sequence: u64,
     /// The client's id, which is stored with the value.
-    pub(crate) client: u64,
+    pub(crate) client_id: u64,
     /// The client's operation id, which is stored with the value.
-    pub(crate) op: u64,
+    pub(crate) op_id: u64,
 }
 
-impl Origin {
+impl CommandOrigin {
     /// The encoded length in bytes.
-    pub(crate) const LEN: usize = 32;
+    pub(crate) const ENCODED_LEN: usize = 32;
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        for n in [self.session, self.sequence, self.client, self.op] {
+        for n in [self.session_id, self.sequence, self.client_id, self.op_id] {
             out.put_u64_le(n);
         }
     }
 
-    pub(crate) fn decode(n: &mut Numbers<'_>) -> Option<Origin> {
-        let session = n.u64()?;
+    pub(crate) fn decode(n: &mut LittleEndianReader<'_>) -> Option<CommandOrigin> {
+        let session_id = n.u64()?;
         let sequence = n.u64()?;
-        Some(Origin { session, sequence, client: n.u64()?, op: n.u64()? })
+        Some(CommandOrigin { session_id, sequence, client_id: n.u64()?, op_id: n.u64()? })
     }
 }
 
 /// The change that a command makes to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum WriteAction {
     Put,
     Delete,
-    /// A put that is applied only if the key is at version `expected`. 0 means that the key must
+    /// A put that is applied only if the key is at version `expected_version`. 0 means that the key must
     /// not exist.
     CompareAndSet {
-        expected: u64,
+        expected_version: u64,
     },
 }
 
 /// The header of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Command {
-    /// Opens a session whose id is the entry's index. `limit` is the proposer's `max_sessions`. It
+pub(crate) enum LogCommand {
+    /// Opens a session whose id is the entry's index. `max_sessions` is the proposer's `max_sessions`. It
     /// is part of the entry so that all nodes evict the same sessions.
-    Open { limit: u64 },
+    OpenSession { max_sessions: u64 },
     Write {
-        origin: Origin,
-        action: Action,
+        origin: CommandOrigin,
+        action: WriteAction,
         /// The format of the entry's body.
-        format: BodyFormat,
+        body_format: BodyFormat,
         /// The CRC of the bytes that the table stores.
-        crc: u32,
+        stored_crc: u32,
         key: Bytes,
     },
 }
 
-impl Command {
+impl LogCommand {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64);
         match self {
-            Command::Open { limit } => {
+            LogCommand::OpenSession { max_sessions } => {
                 out.put_u8(1);
-                out.put_u64_le(*limit);
+                out.put_u64_le(*max_sessions);
             }
-            Command::Write { origin, action, format, crc, key } => {
+            LogCommand::Write { origin, action, body_format, stored_crc, key } => {
                 let action_code = match action {
-                    Action::Put => 2,
-                    Action::Delete => 3,
-                    Action::CompareAndSet { .. } => 4,
+                    WriteAction::Put => 2,
+                    WriteAction::Delete => 3,
+                    WriteAction::CompareAndSet { .. } => 4,
                 };
-                out.put_u8(match format {
+                out.put_u8(match body_format {
                     BodyFormat::Plain => action_code,
                     BodyFormat::Base64 => action_code | BASE64_FLAG,
                     BodyFormat::Lz4 { .. } => action_code | LZ4_FLAG,
                 });
                 origin.encode(&mut out);
-                out.put_u32_le(*crc);
-                if let BodyFormat::Lz4 { raw } = format {
-                    out.put_u32_le(*raw);
+                out.put_u32_le(*stored_crc);
+                if let BodyFormat::Lz4 { decompressed_len } = body_format {
+                    out.put_u32_le(*decompressed_len);
                 }
-                if let Action::CompareAndSet { expected } = action {
-                    out.put_u64_le(*expected);
+                if let WriteAction::CompareAndSet { expected_version } = action {
+                    out.put_u64_le(*expected_version);
                 }
                 out.put_slice(key);
             }
@@ -120,9 +120,9 @@ impl Command {
     }
 
     /// Decodes an entry's context. Returns `None` if this version does not know the command.
-    pub(crate) fn decode(context: &[u8]) -> Option<Command> {
-        let (mut command, rest) = Command::decode_header(context)?;
-        if let Command::Write { key, .. } = &mut command {
+    pub(crate) fn decode(context: &[u8]) -> Option<LogCommand> {
+        let (mut command, rest) = LogCommand::decode_header(context)?;
+        if let LogCommand::Write { key, .. } = &mut command {
             // Copy the key, so that it does not keep the whole message buffer alive.
             *key = Bytes::copy_from_slice(rest);
         }
@@ -130,34 +130,35 @@ impl Command {
     }
 
     /// Returns whether this version can decode the command in `context`.
-    pub(crate) fn is_known(context: &[u8]) -> bool {
-        Command::decode_header(context).is_some()
+    pub(crate) fn is_decodable(context: &[u8]) -> bool {
+        LogCommand::decode_header(context).is_some()
     }
 
     /// Decodes the command except for its key, and returns the key as a borrowed slice.
-    fn decode_header(context: &[u8]) -> Option<(Command, &[u8])> {
-        let mut n = Numbers(context);
+    fn decode_header(context: &[u8]) -> Option<(LogCommand, &[u8])> {
+        let mut n = LittleEndianReader(context);
         let kind = n.u8()?;
         if kind == 1 {
-            let limit = n.u64()?;
-            return n.0.is_empty().then_some((Command::Open { limit }, n.0));
+            let max_sessions = n.u64()?;
+            return n.0.is_empty().then_some((LogCommand::OpenSession { max_sessions }, n.0));
         }
-        let origin = Origin::decode(&mut n)?;
-        let crc = n.u32()?;
-        let format = match kind & !ACTION_MASK {
+        let origin = CommandOrigin::decode(&mut n)?;
+        let stored_crc = n.u32()?;
+        let body_format = match kind & !ACTION_MASK {
             0 => BodyFormat::Plain,
             BASE64_FLAG => BodyFormat::Base64,
-            LZ4_FLAG => BodyFormat::Lz4 { raw: n.u32()? },
+            LZ4_FLAG => BodyFormat::Lz4 { decompressed_len: n.u32()? },
             _ => return None,
         };
         let action = match kind & ACTION_MASK {
-            2 => Action::Put,
-            3 => Action::Delete,
-            4 => Action::CompareAndSet { expected: n.u64()? },
+            2 => WriteAction::Put,
+            3 => WriteAction::Delete,
+            4 => WriteAction::CompareAndSet { expected_version: n.u64()? },
             _ => return None,
         };
-        let command = Command::Write { origin, action, format, crc, key: Bytes::new() };
-        (n.0.len() <= MAX_KEY).then_some((command, n.0))
+        let command =
+            LogCommand::Write { origin, action, body_format, stored_crc, key: Bytes::new() };
+        (n.0.len() <= MAX_KEY_LEN).then_some((command, n.0))
     }
 }
 
@@ -165,44 +166,44 @@ impl Command {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ApplyResult {
     /// The session was opened.
-    Opened,
+    SessionOpened,
     /// Applied. `version` is the log index at which the command was first applied.
     Done { version: u64 },
-    /// Not applied: the key is at `version`, or does not exist if that is 0.
-    Mismatch { version: u64 },
+    /// Not applied: the key is at `current_version`, or does not exist if that is 0.
+    VersionMismatch { current_version: u64 },
     /// Not applied: there is no such session.
     NoSession,
     /// Not applied: the session has already seen a later command.
-    Stale,
+    StaleSequence,
     /// Not applied: the entry's body is malformed.
     Malformed,
 }
 
 impl ApplyResult {
     /// The encoded length in bytes.
-    pub(crate) const LEN: usize = 9;
+    pub(crate) const ENCODED_LEN: usize = 9;
 
-    pub(crate) fn encode(self) -> [u8; ApplyResult::LEN] {
+    pub(crate) fn encode(self) -> [u8; ApplyResult::ENCODED_LEN] {
         let (kind, version) = match self {
-            ApplyResult::Opened => (1, 0),
+            ApplyResult::SessionOpened => (1, 0),
             ApplyResult::Done { version } => (2, version),
-            ApplyResult::Mismatch { version } => (3, version),
+            ApplyResult::VersionMismatch { current_version } => (3, current_version),
             ApplyResult::NoSession => (4, 0),
-            ApplyResult::Stale => (5, 0),
+            ApplyResult::StaleSequence => (5, 0),
             ApplyResult::Malformed => (6, 0),
         };
-        let mut out = [kind; ApplyResult::LEN];
+        let mut out = [kind; ApplyResult::ENCODED_LEN];
         out[1..].copy_from_slice(&u64::to_le_bytes(version));
         out
     }
 
-    pub(crate) fn decode(n: &mut Numbers<'_>) -> Option<ApplyResult> {
+    pub(crate) fn decode(n: &mut LittleEndianReader<'_>) -> Option<ApplyResult> {
         Some(match (n.u8()?, n.u64()?) {
-            (1, 0) => ApplyResult::Opened,
+            (1, 0) => ApplyResult::SessionOpened,
             (2, version) => ApplyResult::Done { version },
-            (3, version) => ApplyResult::Mismatch { version },
+            (3, current_version) => ApplyResult::VersionMismatch { current_version },
             (4, 0) => ApplyResult::NoSession,
-            (5, 0) => ApplyResult::Stale,
+            (5, 0) => ApplyResult::StaleSequence,
             (6, 0) => ApplyResult::Malformed,
             _ => return None,
         })
@@ -214,38 +215,39 @@ pub(crate) mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    pub(crate) fn any_origin() -> impl Strategy<Value = Origin> {
-        any::<[u64; 4]>().prop_map(|[session, sequence, client, op]| Origin {
-            session,
+    pub(crate) fn any_origin() -> impl Strategy<Value = CommandOrigin> {
+        any::<[u64; 4]>().prop_map(|[session_id, sequence, client_id, op_id]| CommandOrigin {
+            session_id,
             sequence,
-            client,
-            op,
+            client_id,
+            op_id,
         })
     }
 
-    pub(crate) fn any_action() -> impl Strategy<Value = Action> {
+    pub(crate) fn any_action() -> impl Strategy<Value = WriteAction> {
         prop_oneof![
-            Just(Action::Put),
-            Just(Action::Delete),
-            any::<u64>().prop_map(|expected| Action::CompareAndSet { expected }),
+            Just(WriteAction::Put),
+            Just(WriteAction::Delete),
+            any::<u64>()
+                .prop_map(|expected_version| WriteAction::CompareAndSet { expected_version }),
         ]
     }
 
-    fn form() -> impl Strategy<Value = BodyFormat> {
+    fn any_body_format() -> impl Strategy<Value = BodyFormat> {
         prop_oneof![
             Just(BodyFormat::Plain),
             Just(BodyFormat::Base64),
-            any::<u32>().prop_map(|raw| BodyFormat::Lz4 { raw }),
+            any::<u32>().prop_map(|decompressed_len| BodyFormat::Lz4 { decompressed_len }),
         ]
     }
 
-    fn command() -> impl Strategy<Value = Command> {
-        let key = prop::collection::vec(any::<u8>(), 0..=MAX_KEY).prop_map(Bytes::from);
+    fn any_command() -> impl Strategy<Value = LogCommand> {
+        let key = prop::collection::vec(any::<u8>(), 0..=MAX_KEY_LEN).prop_map(Bytes::from);
         prop_oneof![
-            any::<u64>().prop_map(|limit| Command::Open { limit }),
-            (any_origin(), any_action(), form(), any::<u32>(), key).prop_map(
-                |(origin, action, format, crc, key)| {
-                    Command::Write { origin, action, format, crc, key }
+            any::<u64>().prop_map(|max_sessions| LogCommand::OpenSession { max_sessions }),
+            (any_origin(), any_action(), any_body_format(), any::<u32>(), key).prop_map(
+                |(origin, action, body_format, stored_crc, key)| {
+                    LogCommand::Write { origin, action, body_format, stored_crc, key }
                 }
             ),
         ]
@@ -253,25 +255,25 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn commands_and_results_round_trip(command in command(), version in any::<u64>()) {
-            prop_assert_eq!(Command::decode(&command.encode()), Some(command));
+        fn commands_and_results_round_trip(command in any_command(), version in any::<u64>()) {
+            prop_assert_eq!(LogCommand::decode(&command.encode()), Some(command));
             for result in [
-                ApplyResult::Opened,
+                ApplyResult::SessionOpened,
                 ApplyResult::Done { version },
-                ApplyResult::Mismatch { version },
+                ApplyResult::VersionMismatch { current_version: version },
                 ApplyResult::NoSession,
-                ApplyResult::Stale,
+                ApplyResult::StaleSequence,
                 ApplyResult::Malformed,
             ] {
-                prop_assert_eq!(ApplyResult::decode(&mut Numbers(&result.encode())), Some(result));
+                prop_assert_eq!(ApplyResult::decode(&mut LittleEndianReader(&result.encode())), Some(result));
             }
         }
 
         #[test]
         fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..1200)) {
-            let _ = ApplyResult::decode(&mut Numbers(&bytes));
-            prop_assert_eq!(Command::is_known(&bytes), Command::decode(&bytes).is_some());
-            if let Some(command) = Command::decode(&bytes) {
+            let _ = ApplyResult::decode(&mut LittleEndianReader(&bytes));
+            prop_assert_eq!(LogCommand::is_decodable(&bytes), LogCommand::decode(&bytes).is_some());
+            if let Some(command) = LogCommand::decode(&bytes) {
                 prop_assert_eq!(command.encode(), bytes);
             }
         }
@@ -279,26 +281,38 @@ pub(crate) mod tests {
 
     #[test]
     fn commands_of_later_versions_are_unknown() {
-        let open = Command::Open { limit: 3 }.encode();
-        let origin = Origin { session: 1, sequence: 1, client: 1, op: 1 };
+        let open = LogCommand::OpenSession { max_sessions: 3 }.encode();
+        let origin = CommandOrigin { session_id: 1, sequence: 1, client_id: 1, op_id: 1 };
         let key = Bytes::new();
-        let put =
-            Command::Write { origin, action: Action::Put, format: BodyFormat::Plain, crc: 0, key }
-                .encode();
+        let put = LogCommand::Write {
+            origin,
+            action: WriteAction::Put,
+            body_format: BodyFormat::Plain,
+            stored_crc: 0,
+            key,
+        }
+        .encode();
         let of_kind = |kind: u8| [&[kind], &put[1..]].concat();
-        assert!([&open, &put, &of_kind(3)].into_iter().all(|known| Command::is_known(known)));
+        assert!(
+            [&open, &put, &of_kind(3)].into_iter().all(|known| LogCommand::is_decodable(known))
+        );
         let longer = [&open[..], &[0]].concat();
         for later in [of_kind(5), of_kind(0x42), of_kind(0x32), longer, Vec::new()] {
-            assert!(!Command::is_known(&later), "{later:?}");
+            assert!(!LogCommand::is_decodable(&later), "{later:?}");
         }
     }
 
     #[test]
     fn command_with_oversized_key_does_not_decode() {
-        let origin = Origin { session: 1, sequence: 1, client: 1, op: 1 };
-        let key = Bytes::from(vec![7; MAX_KEY + 1]);
-        let long =
-            Command::Write { origin, action: Action::Put, format: BodyFormat::Plain, crc: 0, key };
-        assert_eq!(Command::decode(&long.encode()), None);
+        let origin = CommandOrigin { session_id: 1, sequence: 1, client_id: 1, op_id: 1 };
+        let key = Bytes::from(vec![7; MAX_KEY_LEN + 1]);
+        let long = LogCommand::Write {
+            origin,
+            action: WriteAction::Put,
+            body_format: BodyFormat::Plain,
+            stored_crc: 0,
+            key,
+        };
+        assert_eq!(LogCommand::decode(&long.encode()), None);
     }
 }

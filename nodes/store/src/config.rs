@@ -11,22 +11,22 @@ host::settings! {
     pub enum Encoding { Raw = "raw", Json = "json", Lz4 = "lz4" }
 
     /// How commands are proposed.
-    pub enum Writes { Direct = "direct", Batched = "batched" }
+    pub enum ProposalMode { Direct = "direct", Batched = "batched" }
 
     /// Where values are stored.
-    pub enum Table { Memory = "memory", Pages = "pages" }
+    pub enum TableStorage { Memory = "memory", Pages = "pages" }
 
     /// How buffers for values in transit are allocated.
-    pub enum Buffers { Pooled = "pooled", Fresh = "fresh" }
+    pub enum BufferAllocation { Pooled = "pooled", Fresh = "fresh" }
 
     /// The in-memory encoding of strings.
-    pub enum Strings { Utf8 = "utf8", Utf16 = "utf16" }
+    pub enum StringEncoding { Utf8 = "utf8", Utf16 = "utf16" }
 
     /// When a graceful shutdown closes the table.
-    pub enum Close { Drains = "drains", AtOnce = "at_once" }
+    pub enum TableCloseMode { Drains = "drains", AtOnce = "at_once" }
 
     /// The store's settings, other than those of Raft.
-    pub struct Own {
+    pub struct StoreSettings {
         /// Maximum size of a value.
         max_value: Size = "2MB", "1B..16MiB";
         /// Maximum outstanding requests per connection; further requests get the reply `busy`.
@@ -51,7 +51,7 @@ host::settings! {
         encoding: Encoding = "raw";
         /// Whether each command is proposed on arrival (`direct`), or a single loop proposes them
         /// in batches (`batched`).
-        writes: Writes = "direct";
+        writes: ProposalMode = "direct";
         /// Maximum number of commands in a batch.
         batch_count: u64 = "50", "1..100000";
         /// Maximum total size of the values in a batch; a single larger value is still proposed.
@@ -65,13 +65,13 @@ host::settings! {
         replicate_timeout: Duration = "10s", "1ms..1h";
         /// Whether values are kept only in memory (`memory`), or also written to pages on disk when
         /// applied (`pages`).
-        table: Table = "memory";
+        table: TableStorage = "memory";
         /// Whether values in transit reuse one buffer (`pooled`), or each step allocates a new one
         /// (`fresh`).
-        buffers: Buffers = "pooled";
+        buffers: BufferAllocation = "pooled";
         /// The in-memory encoding of a value while a node processes it. `utf16` doubles its size,
         /// as in runtimes with UTF-16 strings.
-        strings: Strings = "utf8";
+        strings: StringEncoding = "utf8";
         /// How often the node forces a garbage collection if it uses more than `collect_above`; 0
         /// means never.
         collect_every: Duration = "0ns", "0ns..24h";
@@ -79,14 +79,28 @@ host::settings! {
         collect_above: Size = "500MB", "0B..1TiB";
         /// Whether a graceful shutdown closes the table after the last command is applied
         /// (`drains`), or immediately (`at_once`).
-        close: Close = "drains";
+        close: TableCloseMode = "drains";
     }
 }
 
-impl raft_driver::Own for Own {}
+impl raft_driver::AppSettings for StoreSettings {}
 
 /// All settings of a store node.
-pub type Config = raft_driver::NodeConfig<Own>;
+pub type Config = raft_driver::NodeConfig<StoreSettings>;
+
+// Released names.
+#[doc(hidden)]
+pub use self::BufferAllocation as Buffers;
+#[doc(hidden)]
+pub use self::ProposalMode as Writes;
+#[doc(hidden)]
+pub use self::StoreSettings as Own;
+#[doc(hidden)]
+pub use self::StringEncoding as Strings;
+#[doc(hidden)]
+pub use self::TableCloseMode as Close;
+#[doc(hidden)]
+pub use self::TableStorage as Table;
 
 #[cfg(test)]
 mod tests {

@@ -15,19 +15,19 @@ use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use host::{Chunks, Class, Host, Mutex, Receiver, Sender};
+use host::{Chunks, Host, IoClass, Mutex, Receiver, Sender};
 
 use crate::wire::{Reply, Request, decode_request, encode_reply};
 
-const CLIENT: Class = Class("client");
+const CLIENT_CLASS: IoClass = IoClass("client");
 
 /// The state of a connection's shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
+enum ShutdownStage {
     #[default]
     Open,
     /// The queued replies are still sent, and then the connection closes.
-    Finishing,
+    Draining,
     /// No more replies are sent.
     Closed,
 }
@@ -36,9 +36,9 @@ enum Stage {
 struct OutboxState {
     replies: VecDeque<(u64, Reply)>,
     /// The number of requests whose reply has not been sent.
-    outstanding: u64,
+    outstanding_requests: u64,
     waker: Option<Waker>,
-    stage: Stage,
+    stage: ShutdownStage,
 }
 
 /// The queue of replies to one client.
@@ -47,36 +47,36 @@ pub(crate) struct Outbox(Arc<Mutex<OutboxState>>);
 
 impl Outbox {
     /// Counts a new request, and returns how many were outstanding before it.
-    fn admit(&self) -> u64 {
+    fn count_request(&self) -> u64 {
         let mut state = self.0.lock();
-        state.outstanding += 1;
-        state.outstanding - 1
+        state.outstanding_requests += 1;
+        state.outstanding_requests - 1
     }
 
     /// Queues the reply to request `id`, unless the connection is closed.
     pub(crate) fn push(&self, id: u64, reply: Reply) {
         let mut state = self.0.lock();
-        if state.stage != Stage::Closed {
+        if state.stage != ShutdownStage::Closed {
             state.replies.push_back((id, reply));
-            wake(state);
+            unlock_and_wake(state);
         }
     }
 
     /// Closes the connection after the queued replies have been sent.
-    pub(crate) fn finish(&self) {
+    pub(crate) fn drain_and_close(&self) {
         let mut state = self.0.lock();
-        if state.stage == Stage::Open {
-            state.stage = Stage::Finishing;
-            wake(state);
+        if state.stage == ShutdownStage::Open {
+            state.stage = ShutdownStage::Draining;
+            unlock_and_wake(state);
         }
     }
 
     /// Closes the connection and discards the queued replies.
     pub(crate) fn close(&self) {
         let mut state = self.0.lock();
-        state.stage = Stage::Closed;
+        state.stage = ShutdownStage::Closed;
         state.replies.clear();
-        wake(state);
+        unlock_and_wake(state);
     }
 
     /// Polls for the next reply. Returns `None` when the connection should close.
@@ -84,7 +84,7 @@ impl Outbox {
         let mut state = self.0.lock();
         match state.replies.pop_front() {
             Some(reply) => Poll::Ready(Some(reply)),
-            None if state.stage != Stage::Open => Poll::Ready(None),
+            None if state.stage != ShutdownStage::Open => Poll::Ready(None),
             None => {
                 state.waker = Some(cx.waker().clone());
                 Poll::Pending
@@ -94,7 +94,7 @@ impl Outbox {
 
     fn poll_closed(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.lock();
-        if state.stage == Stage::Closed {
+        if state.stage == ShutdownStage::Closed {
             return Poll::Ready(());
         }
         state.waker = Some(cx.waker().clone());
@@ -109,11 +109,11 @@ impl Outbox {
 
     /// Records that a reply has been sent.
     fn mark_sent(&self) {
-        self.0.lock().outstanding -= 1;
+        self.0.lock().outstanding_requests -= 1;
     }
 }
 
-fn wake(mut state: MutexGuard<'_, OutboxState>) {
+fn unlock_and_wake(mut state: MutexGuard<'_, OutboxState>) {
     let waker = state.waker.take();
     drop(state);
     if let Some(waker) = waker {
@@ -123,39 +123,39 @@ fn wake(mut state: MutexGuard<'_, OutboxState>) {
 
 /// The resource limits of one connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct ConnectionLimits {
     /// Maximum outstanding requests; further requests get the reply `busy`.
-    pub(crate) requests: u64,
+    pub(crate) max_requests: u64,
     /// The idle timeout.
-    pub(crate) idle: Duration,
+    pub(crate) idle_timeout: Duration,
 }
 
 /// Reads requests and passes them to `serve`, until the client disconnects, exceeds a limit or
 /// sends a malformed message.
-pub(crate) async fn receive(
+pub(crate) async fn receive_requests(
     host: Host,
     mut rx: Receiver,
     outbox: Outbox,
-    limits: Limits,
+    limits: ConnectionLimits,
     serve: impl Fn(&Outbox, u64, Request),
 ) {
     let clock = host.clock();
     // Reset for each message. Postponing an alarm is free.
     let mut alarm = clock.alarm();
     loop {
-        alarm.set(clock.now() + limits.idle);
+        alarm.set(clock.now() + limits.idle_timeout);
         let frame: Option<Chunks> = {
             let mut frame = pin!(rx.recv());
             poll_fn(|cx| match frame.as_mut().poll(cx) {
                 Poll::Ready(frame) => Poll::Ready(frame.ok().flatten()),
-                Poll::Pending => alarm.poll_ring(cx).map(|()| None),
+                Poll::Pending => alarm.poll_wait(cx).map(|()| None),
             })
             .await
         };
         let Some((id, request)) = frame.as_ref().and_then(decode_request) else { break };
-        match outbox.admit() {
-            outstanding if outstanding < limits.requests => serve(&outbox, id, request),
-            outstanding if outstanding < 2 * limits.requests => outbox.push(id, Reply::Busy),
+        match outbox.count_request() {
+            outstanding if outstanding < limits.max_requests => serve(&outbox, id, request),
+            outstanding if outstanding < 2 * limits.max_requests => outbox.push(id, Reply::Busy),
             _ => break,
         }
     }
@@ -167,7 +167,7 @@ pub(crate) async fn receive(
 pub(crate) async fn send_replies(mut tx: Sender, outbox: Outbox) -> bool {
     while let Some((id, reply)) = poll_fn(|cx| outbox.poll_next(cx)).await {
         let frame = encode_reply(id, &reply);
-        let mut send = pin!(tx.send(CLIENT, frame));
+        let mut send = pin!(tx.send(CLIENT_CLASS, frame));
         // A client that does not read must not block this task after the connection is closed.
         let sent = poll_fn(|cx| match send.as_mut().poll(cx) {
             Poll::Ready(sent) => Poll::Ready(sent.is_ok()),
@@ -179,7 +179,7 @@ pub(crate) async fn send_replies(mut tx: Sender, outbox: Outbox) -> bool {
         }
         outbox.mark_sent();
     }
-    let aborted = outbox.0.lock().stage == Stage::Closed;
+    let aborted = outbox.0.lock().stage == ShutdownStage::Closed;
     if aborted {
         tx.abort()
     } else {
@@ -192,39 +192,39 @@ pub(crate) async fn send_replies(mut tx: Sender, outbox: Outbox) -> bool {
 mod tests {
     use super::*;
 
-    fn next(outbox: &Outbox) -> Poll<Option<(u64, Reply)>> {
+    fn poll_next_reply(outbox: &Outbox) -> Poll<Option<(u64, Reply)>> {
         outbox.poll_next(&mut Context::from_waker(Waker::noop()))
     }
 
     #[test]
     fn finish_sends_queued_replies_first() {
         let outbox = Outbox::default();
-        assert_eq!(next(&outbox), Poll::Pending);
-        outbox.push(7, Reply::Missing);
-        outbox.finish();
-        assert_eq!(next(&outbox), Poll::Ready(Some((7, Reply::Missing))));
-        assert_eq!(next(&outbox), Poll::Ready(None));
+        assert_eq!(poll_next_reply(&outbox), Poll::Pending);
+        outbox.push(7, Reply::KeyNotFound);
+        outbox.drain_and_close();
+        assert_eq!(poll_next_reply(&outbox), Poll::Ready(Some((7, Reply::KeyNotFound))));
+        assert_eq!(poll_next_reply(&outbox), Poll::Ready(None));
     }
 
     #[test]
     fn nothing_is_sent_after_close() {
         let outbox = Outbox::default();
-        outbox.push(7, Reply::Missing);
+        outbox.push(7, Reply::KeyNotFound);
         outbox.close();
-        outbox.push(8, Reply::Missing);
-        assert_eq!(next(&outbox), Poll::Ready(None));
-        outbox.finish();
-        assert_eq!(outbox.0.lock().stage, Stage::Closed);
+        outbox.push(8, Reply::KeyNotFound);
+        assert_eq!(poll_next_reply(&outbox), Poll::Ready(None));
+        outbox.drain_and_close();
+        assert_eq!(outbox.0.lock().stage, ShutdownStage::Closed);
     }
 
     #[test]
     fn request_is_outstanding_until_its_reply_is_sent() {
         let outbox = Outbox::default();
-        assert_eq!((outbox.admit(), outbox.admit()), (0, 1));
+        assert_eq!((outbox.count_request(), outbox.count_request()), (0, 1));
         outbox.push(1, Reply::Busy);
-        assert_eq!(outbox.admit(), 2);
-        assert!(matches!(next(&outbox), Poll::Ready(Some(_))));
+        assert_eq!(outbox.count_request(), 2);
+        assert!(matches!(poll_next_reply(&outbox), Poll::Ready(Some(_))));
         outbox.mark_sent();
-        assert_eq!(outbox.admit(), 2);
+        assert_eq!(outbox.count_request(), 2);
     }
 }

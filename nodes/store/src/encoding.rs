@@ -26,12 +26,12 @@ pub(crate) enum BodyFormat {
     Plain,
     /// The value in base64.
     Base64,
-    /// An LZ4 block that decompresses to `raw` bytes.
-    Lz4 { raw: u32 },
+    /// An LZ4 block that decompresses to `decompressed_len` bytes.
+    Lz4 { decompressed_len: u32 },
 }
 
 /// A value encoded for the log.
-pub(crate) struct Encoded {
+pub(crate) struct EncodedValue {
     pub(crate) format: BodyFormat,
     pub(crate) body: Bytes,
     /// The CRC of `body`.
@@ -41,43 +41,48 @@ pub(crate) struct Encoded {
 }
 
 /// Encodes a value. An empty value stays raw.
-pub(crate) fn encode(encoding: Encoding, value: Bytes) -> Encoded {
+pub(crate) fn encode_value(encoding: Encoding, value: Bytes) -> EncodedValue {
     match encoding {
         Encoding::Json if !value.is_empty() => {
             let body = Bytes::from(to_base64(&value));
-            let body_crc = host::crc::of(&body);
-            let stored_crc = host::crc::of(&value);
-            Encoded { format: BodyFormat::Base64, body, body_crc, stored_crc }
+            let body_crc = host::crc::checksum(&body);
+            let stored_crc = host::crc::checksum(&value);
+            EncodedValue { format: BodyFormat::Base64, body, body_crc, stored_crc }
         }
         Encoding::Lz4 if !value.is_empty() && value.len() <= MAX_VALUE_LEN as usize => {
             let block = lz4_flex::block::compress(&value);
             if block.len() >= value.len() {
-                return plain(value);
+                return encode_plain(value);
             }
-            let raw = value.len() as u32;
+            let decompressed_len = value.len() as u32;
             // Copy the block, because the compressor's buffer is sized for incompressible input.
             let body = Bytes::copy_from_slice(&block);
-            let crc = host::crc::of(&body);
-            Encoded { format: BodyFormat::Lz4 { raw }, body, body_crc: crc, stored_crc: crc }
+            let crc = host::crc::checksum(&body);
+            EncodedValue {
+                format: BodyFormat::Lz4 { decompressed_len },
+                body,
+                body_crc: crc,
+                stored_crc: crc,
+            }
         }
-        _ => plain(value),
+        _ => encode_plain(value),
     }
 }
 
-fn plain(value: Bytes) -> Encoded {
-    let crc = host::crc::of(&value);
-    Encoded { format: BodyFormat::Plain, body: value, body_crc: crc, stored_crc: crc }
+fn encode_plain(value: Bytes) -> EncodedValue {
+    let crc = host::crc::checksum(&value);
+    EncodedValue { format: BodyFormat::Plain, body: value, body_crc: crc, stored_crc: crc }
 }
 
 /// Returns whether an LZ4 block of `block` bytes can decompress to `raw` bytes. Each input byte
 /// yields at most 255 output bytes.
-pub(crate) fn is_plausible(block: usize, raw: u32) -> bool {
+pub(crate) fn is_plausible_lz4_len(block: usize, raw: u32) -> bool {
     raw > 0 && raw <= MAX_VALUE_LEN && u64::from(raw) <= 255 * block as u64
 }
 
 /// Decompresses a block. Returns `None` if it is invalid or does not yield exactly `raw` bytes.
 pub(crate) fn decompress(block: &[u8], raw: u32) -> Option<Bytes> {
-    if !is_plausible(block.len(), raw) {
+    if !is_plausible_lz4_len(block.len(), raw) {
         return None;
     }
     let value = lz4_flex::block::decompress(block, raw as usize).ok()?;
@@ -100,11 +105,11 @@ mod tests {
     use proptest::prelude::*;
 
     /// Decodes an encoded value.
-    fn decoded(encoded: &Encoded) -> Option<Bytes> {
+    fn decode_value(encoded: &EncodedValue) -> Option<Bytes> {
         match encoded.format {
             BodyFormat::Plain => Some(encoded.body.clone()),
             BodyFormat::Base64 => from_base64(&encoded.body),
-            BodyFormat::Lz4 { raw } => decompress(&encoded.body, raw),
+            BodyFormat::Lz4 { decompressed_len } => decompress(&encoded.body, decompressed_len),
         }
     }
 
@@ -128,16 +133,16 @@ mod tests {
         for raw in [0, 9_999, 10_001, MAX_VALUE_LEN, MAX_VALUE_LEN + 1, u32::MAX] {
             assert_eq!(decompress(&block, raw), None, "{raw}");
         }
-        assert!(!is_plausible(block.len(), 255 * block.len() as u32 + 1));
+        assert!(!is_plausible_lz4_len(block.len(), 255 * block.len() as u32 + 1));
     }
 
     #[test]
     fn incompressible_value_stays_raw() {
         let noise: Vec<u8> =
             (0..2000_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
-        let encoded = encode(Encoding::Lz4, Bytes::from(b"abc".to_vec()));
+        let encoded = encode_value(Encoding::Lz4, Bytes::from(b"abc".to_vec()));
         assert_eq!((encoded.format, &encoded.body[..]), (BodyFormat::Plain, &b"abc"[..]));
-        let encoded = encode(Encoding::Lz4, noise.clone().into());
+        let encoded = encode_value(Encoding::Lz4, noise.clone().into());
         assert!(encoded.body.len() <= noise.len());
     }
 
@@ -148,9 +153,9 @@ mod tests {
         ) {
             let value = Bytes::from(value.repeat(times));
             for encoding in [Encoding::Raw, Encoding::Json, Encoding::Lz4] {
-                let encoded = encode(encoding, value.clone());
+                let encoded = encode_value(encoding, value.clone());
                 prop_assert_eq!(encoded.body_crc, crc32fast::hash(&encoded.body));
-                prop_assert_eq!(decoded(&encoded), Some(value.clone()));
+                prop_assert_eq!(decode_value(&encoded), Some(value.clone()));
                 if encoding == Encoding::Lz4 {
                     prop_assert!(encoded.body.len() <= value.len());
                 }

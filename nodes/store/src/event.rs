@@ -40,12 +40,12 @@ host::events! {
             commands: u64,
             /// The total size of their values in bytes.
             bytes: u64,
-        } => Fine, "proposed a batch of {}, {bytes} bytes", host::human::counted(*commands, "commands");
+        } => Fine, "proposed a batch of {}, {bytes} bytes", host::human::format_count(*commands, "commands");
         /// A batch timed out, and its remaining commands were reported to their clients as unknown.
         BatchGivenUp = "batch_given_up" {
             /// The number of commands whose outcome is unknown.
             commands: u64,
-        } => Story, "batch timed out, outcome of {} unknown", host::human::counted(*commands, "commands");
+        } => Story, "batch timed out, outcome of {} unknown", host::human::format_count(*commands, "commands");
         /// The disk is too full for the table's files. Nothing is applied until space is available.
         TableWaits = "table_waits" => Story, "table write blocked, disk full";
         /// A command was being applied after the table had been closed.

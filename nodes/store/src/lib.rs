@@ -49,15 +49,24 @@ mod session;
 mod table;
 mod wire;
 
-pub use config::{Config, Own};
+pub use config::{Config, StoreSettings};
 
 /// The names and descriptions of the bugs that can be injected into the store and its Raft driver
 /// to test the checks.
-pub const PLANTS: &[(&str, &str)] = &host::joined::<
+pub const INJECTED_BUGS: &[(&str, &str)] = &host::concat_bug_lists::<
     { raft_driver::PLANTS.len() + plants::PLANTS.len() },
 >(raft_driver::PLANTS, plants::PLANTS);
 
 /// The names of all events that a store node emits.
-pub const EVENTS: &[&[&str]] = &[raft_driver::event::RaftEvent::WORDS, event::StoreEvent::WORDS];
+pub const EVENT_NAMES: &[&[&str]] =
+    &[raft_driver::event::RaftEvent::WORDS, event::StoreEvent::WORDS];
 
 pub use server::run;
+
+// Released names.
+#[doc(hidden)]
+pub use self::EVENT_NAMES as EVENTS;
+#[doc(hidden)]
+pub use self::INJECTED_BUGS as PLANTS;
+#[doc(hidden)]
+pub use self::StoreSettings as Own;

@@ -18,62 +18,69 @@ use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use host::{Chunks, Host, Mutex, Reservation, Thread, Work};
-use raft_driver::{Image, Settling, StateMachine, foreign};
+use raft_driver::{SnapshotImage, StateMachine, StateMachineFuture, unknown_format_error};
 
 use crate::Config;
-use crate::buffers::Buffers;
-use crate::command::{Action, Command};
-use crate::config::{self, Close, Encoding};
+use crate::buffers::BufferMemoryModel;
+use crate::command::{LogCommand, WriteAction};
+use crate::config::{self, Encoding, TableCloseMode};
 use crate::encoding::BodyFormat;
 use crate::event::StoreEvent;
-use crate::pages::Pages;
-use crate::plants::Plants;
-use crate::table::{Item, Outcome, Table};
+use crate::pages::TableFiles;
+use crate::plants::InjectedBugs;
+use crate::table::{ApplyOutcome, KvTable, TableItem};
 
 /// The table, shared between the state machine and readers.
 #[derive(Clone)]
 pub(crate) struct SharedTable {
     host: Host,
-    table: Arc<Mutex<Table>>,
-    pub(crate) buffers: Buffers,
+    table: Arc<Mutex<KvTable>>,
+    pub(crate) buffers: BufferMemoryModel,
     worker: Option<Arc<DeferredWorker>>,
     /// Whether the values count as being in memory, rather than only on disk.
     in_memory: bool,
     /// Whether values are written to snapshots as their stored LZ4 blocks.
-    compressed: bool,
+    snapshots_compressed: bool,
 }
 
 impl SharedTable {
     /// Creates the table of a new cluster, and truncates its files, if any.
     pub(crate) async fn open(host: &Host, config: &Config) -> io::Result<SharedTable> {
-        let mut table = Table::new(Plants::of(host));
-        table.memory = Some(host.memory());
+        let mut table = KvTable::new(InjectedBugs::of(host));
+        table.host_memory = Some(host.memory());
         if config.own.starts_with > 0 {
             let value = Bytes::from(vec![0; config.own.starts_with_value.0 as usize]);
-            table.fill(config.own.starts_with, &value);
+            table.preload(config.own.starts_with, &value);
         }
         let table = Arc::new(Mutex::new(table));
         let worker = DeferredWorker::open(host, config).await?.map(Arc::new);
-        let buffers = Buffers::new(host, &config.own);
-        let in_memory = config.own.table == config::Table::Memory;
-        let compressed = config.own.encoding == Encoding::Lz4;
-        Ok(SharedTable { host: host.clone(), table, buffers, worker, in_memory, compressed })
+        let buffers = BufferMemoryModel::new(host, &config.own);
+        let in_memory = config.own.table == config::TableStorage::Memory;
+        let snapshots_compressed = config.own.encoding == Encoding::Lz4;
+        Ok(SharedTable {
+            host: host.clone(),
+            table,
+            buffers,
+            worker,
+            in_memory,
+            snapshots_compressed,
+        })
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Table> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, KvTable> {
         self.table.lock()
     }
 
     /// Creates the state machine for this table. There must be only one.
-    pub(crate) fn machine(&self) -> StoreMachine {
-        let mut machine = StoreMachine {
+    pub(crate) fn new_state_machine(&self) -> StoreStateMachine {
+        let mut machine = StoreStateMachine {
             table: self.clone(),
-            deferred: Vec::new(),
-            reservation: None,
-            failed: None,
+            deferred_work: Vec::new(),
+            memory_reservation: None,
+            fatal_error: None,
         };
-        if self.lock().keys() > 0 {
-            machine.failed = machine.account_reload().err();
+        if self.lock().key_count() > 0 {
+            machine.fatal_error = machine.account_reload().err();
         }
         machine
     }
@@ -86,7 +93,7 @@ impl SharedTable {
     /// Closes the table, so that applying further commands fails.
     pub(crate) fn close(&self) {
         if let Some(worker) = &self.worker {
-            worker.closed.store(true, Ordering::SeqCst);
+            worker.is_table_closed.store(true, Ordering::SeqCst);
         }
     }
 }
@@ -94,13 +101,13 @@ impl SharedTable {
 /// Deferred work for one log entry. `raw` is the value's decoded length in bytes.
 enum DeferredWork {
     /// Charge the CPU time for decoding a value.
-    Decode { raw: u64 },
+    Decode { decoded_len: u64 },
     /// Empty the table's files.
-    Reset,
+    TruncateFiles,
     /// Write a value restored from a snapshot.
-    Fill { key: Bytes, raw: u64 },
+    Restore { key: Bytes, decoded_len: u64 },
     /// Write a value that a command put.
-    Put { key: Bytes, raw: u64 },
+    Put { key: Bytes, decoded_len: u64 },
     /// Remove a key.
     Remove { key: Bytes },
 }
@@ -109,11 +116,11 @@ enum DeferredWork {
 struct DeferredWorker {
     host: Host,
     /// The apply thread.
-    thread: Thread,
+    apply_thread: Thread,
     /// The thread that takes snapshots.
-    snapshots: Thread,
-    pages: Option<Pages>,
-    closed: AtomicBool,
+    snapshot_thread: Thread,
+    table_files: Option<TableFiles>,
+    is_table_closed: AtomicBool,
     /// Whether `AppliedAfterClose` has been emitted.
     used_after_close: AtomicBool,
 }
@@ -121,17 +128,20 @@ struct DeferredWorker {
 impl DeferredWorker {
     async fn open(host: &Host, config: &Config) -> io::Result<Option<DeferredWorker>> {
         let settings = &config.own;
-        let on_disk = settings.table == config::Table::Pages;
-        if !on_disk && settings.encoding == Encoding::Raw && settings.close == Close::Drains {
+        let on_disk = settings.table == config::TableStorage::Pages;
+        if !on_disk
+            && settings.encoding == Encoding::Raw
+            && settings.close == TableCloseMode::Drains
+        {
             return Ok(None);
         }
-        let pages = if on_disk { Some(Pages::open(host).await?) } else { None };
+        let table_files = if on_disk { Some(TableFiles::open(host).await?) } else { None };
         Ok(Some(DeferredWorker {
             host: host.clone(),
-            thread: host.thread(config.raft.apply_thread.0),
-            snapshots: host.thread(config.raft.snapshot_thread.0),
-            pages,
-            closed: AtomicBool::new(false),
+            apply_thread: host.thread(config.raft.apply_thread.0),
+            snapshot_thread: host.thread(config.raft.snapshot_thread.0),
+            table_files,
+            is_table_closed: AtomicBool::new(false),
             used_after_close: AtomicBool::new(false),
         }))
     }
@@ -148,28 +158,30 @@ impl DeferredWorker {
 
     async fn perform(&self, deferred: DeferredWork) -> io::Result<()> {
         let work = |kind, bytes| Work { kind, bytes };
-        match (deferred, &self.pages) {
-            (DeferredWork::Decode { raw }, _) => {
-                self.thread.run(work("command_decode", raw), || ()).await;
+        match (deferred, &self.table_files) {
+            (DeferredWork::Decode { decoded_len: raw }, _) => {
+                self.apply_thread.run(work("command_decode", raw), || ()).await;
                 Ok(())
             }
             (_, None) => Ok(()),
-            (DeferredWork::Reset, Some(pages)) => pages.reset().await,
+            (DeferredWork::TruncateFiles, Some(pages)) => pages.truncate().await,
             // The Raft driver charges the CPU time of a restore.
-            (DeferredWork::Fill { key, raw }, Some(pages)) => pages.put(&key, raw).await,
-            (DeferredWork::Put { key, raw }, Some(pages)) => {
-                self.thread.run(work("table_write", raw), || ()).await;
+            (DeferredWork::Restore { key, decoded_len: raw }, Some(pages)) => {
+                pages.put(&key, raw).await
+            }
+            (DeferredWork::Put { key, decoded_len: raw }, Some(pages)) => {
+                self.apply_thread.run(work("table_write", raw), || ()).await;
                 pages.put(&key, raw).await
             }
             (DeferredWork::Remove { key }, Some(pages)) => {
-                self.thread.run(work("table_write", 0), || ()).await;
+                self.apply_thread.run(work("table_write", 0), || ()).await;
                 pages.remove(&key).await
             }
         }
     }
 
     fn check_open(&self, index: u64) -> io::Result<()> {
-        if !self.closed.load(Ordering::SeqCst) {
+        if !self.is_table_closed.load(Ordering::SeqCst) {
             return Ok(());
         }
         if !self.used_after_close.swap(true, Ordering::SeqCst) {
@@ -181,21 +193,21 @@ impl DeferredWorker {
 
 /// The error for a snapshot that does not decode. Its checksums were valid, so it is in a foreign
 /// format rather than corrupt.
-fn unknown_format() -> io::Error {
-    foreign("the state in a snapshot")
+fn snapshot_format_error() -> io::Error {
+    unknown_format_error("the state in a snapshot")
 }
 
 /// The store's Raft state machine.
-pub(crate) struct StoreMachine {
+pub(crate) struct StoreStateMachine {
     table: SharedTable,
-    deferred: Vec<(u64, DeferredWork)>,
+    deferred_work: Vec<(u64, DeferredWork)>,
     /// The memory reservation for the table's values.
-    reservation: Option<Reservation>,
+    memory_reservation: Option<Reservation>,
     /// A fatal error, which the next `settle` returns.
-    failed: Option<io::Error>,
+    fatal_error: Option<io::Error>,
 }
 
-impl StoreMachine {
+impl StoreStateMachine {
     /// Accounts for the memory of an applied command: the table's new size `table`, the decoded
     /// value of `raw` bytes, and its document if the table is on disk.
     fn account_memory(&mut self, raw: u64, table: u64) {
@@ -206,79 +218,86 @@ impl StoreMachine {
         let decoded = self.table.buffers.allocate_text("decoded command", raw);
         let grown = self
             .table_reservation()
-            .and_then(|reserved| reserved.map_or(Ok(()), |reserved| reserved.set(table)));
+            .and_then(|reserved| reserved.map_or(Ok(()), |reserved| reserved.resize(table)));
         if let Err(error) = document.and(decoded).and(grown) {
-            self.failed.get_or_insert(error);
+            self.fatal_error.get_or_insert(error);
         }
     }
 
     /// Returns the reservation for the values, creating it if needed, or `None` if the table is on
     /// disk.
     fn table_reservation(&mut self) -> io::Result<Option<&mut Reservation>> {
-        if self.table.in_memory && self.reservation.is_none() {
-            self.reservation = Some(self.table.host.memory().claim("table", 0)?);
+        if self.table.in_memory && self.memory_reservation.is_none() {
+            self.memory_reservation = Some(self.table.host.memory().reserve("table", 0)?);
         }
-        Ok(self.reservation.as_mut())
+        Ok(self.memory_reservation.as_mut())
     }
 
     /// Accounts for the disk writes and memory of replacing the whole table.
     fn account_reload(&mut self) -> io::Result<()> {
         let shared = self.table.table.clone();
         let table = shared.lock();
-        if self.table.worker.as_ref().is_some_and(|worker| worker.pages.is_some()) {
-            let put = |(key, item): (&Bytes, &Item)| {
-                (table.index, DeferredWork::Fill { key: key.clone(), raw: item.len() })
+        if self.table.worker.as_ref().is_some_and(|worker| worker.table_files.is_some()) {
+            let put = |(key, item): (&Bytes, &TableItem)| {
+                (
+                    table.applied_index,
+                    DeferredWork::Restore { key: key.clone(), decoded_len: item.len() },
+                )
             };
             // Write the table only once, even if it is restored from a snapshot and several deltas.
-            self.deferred.clear();
-            self.deferred.push((table.index, DeferredWork::Reset));
-            self.deferred.extend(table.range(b"", b"").map(put));
+            self.deferred_work.clear();
+            self.deferred_work.push((table.applied_index, DeferredWork::TruncateFiles));
+            self.deferred_work.extend(table.range(b"", b"").map(put));
         }
         if let Some(reserved) = self.table_reservation()? {
-            reserved.set(0)?;
+            reserved.resize(0)?;
             // Grow the reservation value by value, because each value is a separate allocation.
             let mut size = 0;
             for (_, item) in table.range(b"", b"") {
                 size += item.len();
-                reserved.set(size)?;
+                reserved.resize(size)?;
             }
-            reserved.set(table.size())?;
+            reserved.resize(table.snapshot_size())?;
         }
         Ok(())
     }
 
     /// Queues the deferred work of an applied entry. Returns the length of the key's value.
     fn defer_work(&mut self, index: u64, context: &[u8], took_effect: bool) -> u64 {
-        let Some(Command::Write { action, format, key, .. }) = Command::decode(context) else {
+        let Some(LogCommand::Write { action, body_format: format, key, .. }) =
+            LogCommand::decode(context)
+        else {
             return 0;
         };
-        let raw = self.table.lock().get(&key).map_or(0, |item| item.len());
+        let decoded_len = self.table.lock().get(&key).map_or(0, |item| item.len());
         if format != BodyFormat::Plain {
-            self.deferred.push((index, DeferredWork::Decode { raw }));
+            self.deferred_work.push((index, DeferredWork::Decode { decoded_len }));
         }
         if took_effect {
             let change = match action {
-                Action::Delete => DeferredWork::Remove { key },
-                Action::Put | Action::CompareAndSet { .. } => DeferredWork::Put { key, raw },
+                WriteAction::Delete => DeferredWork::Remove { key },
+                WriteAction::Put | WriteAction::CompareAndSet { .. } => {
+                    DeferredWork::Put { key, decoded_len }
+                }
             };
-            self.deferred.push((index, change));
+            self.deferred_work.push((index, change));
         }
-        raw
+        decoded_len
     }
 }
 
-impl StateMachine for StoreMachine {
+impl StateMachine for StoreStateMachine {
     fn knows(&self, context: &[u8]) -> bool {
-        Command::is_known(context)
+        LogCommand::is_decodable(context)
     }
 
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, data: &Bytes) -> Bytes {
         let mut table = self.table.lock();
-        if table.plants.session_expires_by_own_clock {
-            table.expire(index, self.table.host.now());
+        if table.injected_bugs.session_expires_by_own_clock {
+            table.expire_sessions(index, self.table.host.now());
         }
-        let Outcome { result, event: emitted } = table.apply(index, context, data);
-        let size = table.size();
+        let ApplyOutcome { result, event: emitted } = table.apply(index, context, data);
+        let size = table.snapshot_size();
         drop(table);
         let raw = match self.table.worker.is_some() {
             true => {
@@ -297,31 +316,32 @@ impl StateMachine for StoreMachine {
         self.table.worker.is_some()
     }
 
-    fn settle(&mut self) -> Option<Settling> {
-        if let Some(error) = self.failed.take() {
+    fn settle(&mut self) -> Option<StateMachineFuture> {
+        if let Some(error) = self.fatal_error.take() {
             return Some(Box::pin(async { Err(error) }));
         }
         let worker = self.table.worker.clone()?;
-        let deferred = std::mem::take(&mut self.deferred);
-        (!deferred.is_empty())
-            .then(|| -> Settling { Box::pin(async move { worker.perform_all(deferred).await }) })
+        let deferred = std::mem::take(&mut self.deferred_work);
+        (!deferred.is_empty()).then(|| -> StateMachineFuture {
+            Box::pin(async move { worker.perform_all(deferred).await })
+        })
     }
 
     fn serializing(&self) -> &'static str {
-        if self.table.compressed { "snapshot_pack" } else { "snapshot_serialize" }
+        if self.table.snapshots_compressed { "snapshot_pack" } else { "snapshot_serialize" }
     }
 
-    fn gather(&self) -> Option<Settling> {
+    fn gather(&self) -> Option<StateMachineFuture> {
         let worker = self.table.worker.as_ref();
-        let pages = worker.and_then(|u| Some((u.pages.clone()?, u.snapshots.clone())));
+        let pages = worker.and_then(|u| Some((u.table_files.clone()?, u.snapshot_thread.clone())));
         let buffers = self.table.buffers.clone();
-        if pages.is_none() && !buffers.are_fresh() {
+        if pages.is_none() && !buffers.allocates_per_use() {
             return None;
         }
         let values: Vec<u64> = self.table.lock().range(b"", b"").map(|(_, i)| i.len()).collect();
         Some(Box::pin(async move {
             if let Some((pages, thread)) = pages {
-                pages.read_all().await?;
+                pages.read_data_file().await?;
                 let work = Work { kind: "table_read", bytes: values.iter().sum() };
                 thread.run(work, || ()).await;
             }
@@ -330,35 +350,36 @@ impl StateMachine for StoreMachine {
         }))
     }
 
-    fn snapshot(&self) -> Image {
+    fn snapshot(&self) -> SnapshotImage {
         let mut table = self.table.lock();
-        table.begin_deltas();
-        table.image()
+        table.reset_delta_base();
+        table.to_snapshot()
     }
 
-    fn delta(&self, since: u64) -> Option<Image> {
-        self.table.lock().delta(since)
+    fn delta(&self, since: u64) -> Option<SnapshotImage> {
+        self.table.lock().delta_since(since)
     }
 
     fn restore(&mut self, image: Chunks) -> io::Result<()> {
         let mut table = self.table.lock();
-        let memory = table.memory.take();
-        *table = Table::read(&image, table.plants).ok_or_else(unknown_format)?;
-        table.memory = memory;
+        let memory = table.host_memory.take();
+        *table = KvTable::from_snapshot(&image, table.injected_bugs)
+            .ok_or_else(snapshot_format_error)?;
+        table.host_memory = memory;
         drop(table);
         self.account_reload()
     }
 
     fn patch(&mut self, delta: Chunks) -> io::Result<()> {
-        self.table.lock().patch(&delta).ok_or_else(unknown_format)?;
+        self.table.lock().apply_delta(&delta).ok_or_else(snapshot_format_error)?;
         self.account_reload()
     }
 
     fn state_hash(&self) -> u64 {
-        self.table.lock().hash()
+        self.table.lock().state_hash()
     }
 
     fn size(&self) -> u64 {
-        self.table.lock().size()
+        self.table.lock().snapshot_size()
     }
 }

@@ -23,14 +23,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Chunks, Class, File, Host, Mutex, OpenMode};
+use host::{Chunks, File, Host, IoClass, Mutex, OpenMode};
 
 use crate::event::StoreEvent;
 
-const TABLE: Class = Class("table");
+const TABLE_CLASS: IoClass = IoClass("table");
 /// The page size in bytes, and how much of a page holds value data.
 const PAGE_SIZE: u64 = 8192;
-const PAGE_PAYLOAD: u64 = PAGE_SIZE - 32;
+const PAGE_PAYLOAD_BYTES: u64 = PAGE_SIZE - 32;
 /// The journal size, in pages, that triggers a checkpoint.
 const CHECKPOINT_PAGES: u64 = 1000;
 /// The shared contents of all pages.
@@ -43,95 +43,101 @@ const READ_SIZE: u64 = 4 << 20;
 /// Consecutive pages of the data file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PageRun {
-    first: u64,
-    count: u64,
+    first_page: u64,
+    page_count: u64,
 }
 
 /// The allocation of the data file's pages to keys.
 #[derive(Debug, Default)]
-struct Layout {
-    allocated: BTreeMap<Bytes, Vec<PageRun>>,
-    free: Vec<PageRun>,
+struct PageLayout {
+    runs_by_key: BTreeMap<Bytes, Vec<PageRun>>,
+    free_runs: Vec<PageRun>,
     /// The number of pages in the data file.
-    end: u64,
+    data_pages: u64,
     /// The number of pages in the journal.
-    journal: u64,
+    journal_pages: u64,
     /// The data file's pages that have a newer version in the journal.
-    dirty: BTreeSet<u64>,
+    dirty_pages: BTreeSet<u64>,
 }
 
-impl Layout {
+impl PageLayout {
     /// Returns the number of pages needed for a value of `bytes` bytes.
-    fn pages(bytes: u64) -> u64 {
-        bytes.div_ceil(PAGE_PAYLOAD).max(1)
+    fn pages_needed(bytes: u64) -> u64 {
+        bytes.div_ceil(PAGE_PAYLOAD_BYTES).max(1)
     }
 
     /// Allocates pages for a key's value. Returns the number of pages to write to the journal.
     fn put(&mut self, key: &Bytes, bytes: u64) -> u64 {
-        let count = Layout::pages(bytes);
-        let current_count = self.allocated.get(key).map(|runs| runs.iter().map(|r| r.count).sum());
+        let count = PageLayout::pages_needed(bytes);
+        let current_count =
+            self.runs_by_key.get(key).map(|runs| runs.iter().map(|r| r.page_count).sum());
         if current_count != Some(count) {
-            self.free_all(key);
+            self.free_pages_of(key);
             let runs = self.allocate(count);
-            self.allocated.insert(key.clone(), runs);
+            self.runs_by_key.insert(key.clone(), runs);
         }
-        for run in &self.allocated[key] {
-            self.dirty.extend(run.first..run.first + run.count);
+        for run in &self.runs_by_key[key] {
+            self.dirty_pages.extend(run.first_page..run.first_page + run.page_count);
         }
-        self.journal += count;
+        self.journal_pages += count;
         count
     }
 
     /// Frees a key's pages. Returns the number of pages to write to the journal: 1, or 0 if the key
     /// does not exist.
     fn remove(&mut self, key: &Bytes) -> u64 {
-        let Some(first) = self.allocated.get(key).map(|runs| runs[0].first) else { return 0 };
-        self.dirty.insert(first);
-        self.free_all(key);
-        self.journal += 1;
+        let Some(first) = self.runs_by_key.get(key).map(|runs| runs[0].first_page) else {
+            return 0;
+        };
+        self.dirty_pages.insert(first);
+        self.free_pages_of(key);
+        self.journal_pages += 1;
         1
     }
 
-    fn free_all(&mut self, key: &Bytes) {
-        self.free.extend(self.allocated.remove(key).unwrap_or_default());
+    fn free_pages_of(&mut self, key: &Bytes) {
+        self.free_runs.extend(self.runs_by_key.remove(key).unwrap_or_default());
     }
 
     /// Allocates `count` pages, reusing freed pages before growing the file.
     fn allocate(&mut self, mut count: u64) -> Vec<PageRun> {
         let mut runs = Vec::new();
         while count > 0 {
-            let mut run = self.free.pop().unwrap_or_else(|| {
-                self.end += count;
-                PageRun { first: self.end - count, count }
+            let mut run = self.free_runs.pop().unwrap_or_else(|| {
+                self.data_pages += count;
+                PageRun { first_page: self.data_pages - count, page_count: count }
             });
-            if run.count > count {
-                self.free.push(PageRun { first: run.first + count, count: run.count - count });
-                run.count = count;
+            if run.page_count > count {
+                self.free_runs.push(PageRun {
+                    first_page: run.first_page + count,
+                    page_count: run.page_count - count,
+                });
+                run.page_count = count;
             }
-            count -= run.count;
+            count -= run.page_count;
             runs.push(run);
         }
         runs
     }
 
     /// If the journal is full, marks it as empty and returns the pages to write to the data file.
-    fn checkpoint(&mut self) -> Option<Vec<PageRun>> {
-        if self.journal < CHECKPOINT_PAGES {
+    fn checkpoint_if_due(&mut self) -> Option<Vec<PageRun>> {
+        if self.journal_pages < CHECKPOINT_PAGES {
             return None;
         }
-        self.journal = 0;
+        self.journal_pages = 0;
         let mut runs: Vec<PageRun> = Vec::new();
-        for page in std::mem::take(&mut self.dirty) {
-            match runs.last_mut().filter(|run| run.first + run.count == page) {
-                Some(run) => run.count += 1,
-                None => runs.push(PageRun { first: page, count: 1 }),
+        for page in std::mem::take(&mut self.dirty_pages) {
+            match runs.last_mut().filter(|run| run.first_page + run.page_count == page) {
+                Some(run) => run.page_count += 1,
+                None => runs.push(PageRun { first_page: page, page_count: 1 }),
             }
         }
         Some(runs)
     }
 }
 
-fn zeroes(pages: u64) -> Chunks {
+fn zeroed_pages(pages: u64) -> Chunks {
     let mut out = Chunks::new();
     let mut left = pages * PAGE_SIZE;
     while left > 0 {
@@ -144,55 +150,55 @@ fn zeroes(pages: u64) -> Chunks {
 
 /// The data file and the journal. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Pages {
+pub(crate) struct TableFiles {
     host: Host,
-    data: File,
-    journal: File,
-    layout: Arc<Mutex<Layout>>,
+    data_file: File,
+    journal_file: File,
+    layout: Arc<Mutex<PageLayout>>,
 }
 
-impl Pages {
+impl TableFiles {
     /// Creates or truncates both files.
-    pub(crate) async fn open(host: &Host) -> io::Result<Pages> {
+    pub(crate) async fn open(host: &Host) -> io::Result<TableFiles> {
         let disk = host.disk();
-        let data = disk.open("table/data", OpenMode::Fresh).await?;
-        let journal = disk.open("table/journal", OpenMode::Fresh).await?;
-        Ok(Pages { host: host.clone(), data, journal, layout: Arc::default() })
+        let data_file = disk.open("table/data", OpenMode::Fresh).await?;
+        let journal_file = disk.open("table/journal", OpenMode::Fresh).await?;
+        Ok(TableFiles { host: host.clone(), data_file, journal_file, layout: Arc::default() })
     }
 
     /// Truncates both files.
-    pub(crate) async fn reset(&self) -> io::Result<()> {
-        *self.layout.lock() = Layout::default();
-        self.journal.truncate(0).await?;
-        self.data.truncate(0).await
+    pub(crate) async fn truncate(&self) -> io::Result<()> {
+        *self.layout.lock() = PageLayout::default();
+        self.journal_file.truncate(0).await?;
+        self.data_file.truncate(0).await
     }
 
     /// Writes a value of `bytes` bytes.
     pub(crate) async fn put(&self, key: &Bytes, bytes: u64) -> io::Result<()> {
         let pages = self.layout.lock().put(key, bytes);
-        self.write(pages).await
+        self.write_journal(pages).await
     }
 
     /// Removes a key.
     pub(crate) async fn remove(&self, key: &Bytes) -> io::Result<()> {
         let pages = self.layout.lock().remove(key);
-        self.write(pages).await
+        self.write_journal(pages).await
     }
 
-    async fn write(&self, pages: u64) -> io::Result<()> {
+    async fn write_journal(&self, pages: u64) -> io::Result<()> {
         if pages > 0 {
             self.retry_while_disk_full(|| async {
-                self.journal.append(TABLE, zeroes(pages)).await.map(drop)
+                self.journal_file.append(TABLE_CLASS, zeroed_pages(pages)).await.map(drop)
             })
             .await?;
         }
-        let Some(runs) = self.layout.lock().checkpoint() else { return Ok(()) };
+        let Some(runs) = self.layout.lock().checkpoint_if_due() else { return Ok(()) };
         // Retrying a failed fsync is safe here, because recovery does not use these files.
-        self.retry_while_disk_full(|| self.journal.sync(TABLE)).await?;
-        let extent = |run: &PageRun| (run.first * PAGE_SIZE, zeroes(run.count));
+        self.retry_while_disk_full(|| self.journal_file.sync(TABLE_CLASS)).await?;
+        let extent = |run: &PageRun| (run.first_page * PAGE_SIZE, zeroed_pages(run.page_count));
         let extents = || runs.iter().map(extent).collect::<Vec<_>>();
-        self.retry_while_disk_full(|| self.data.write_at(TABLE, extents())).await?;
-        self.journal.truncate(0).await
+        self.retry_while_disk_full(|| self.data_file.write_at(TABLE_CLASS, extents())).await?;
+        self.journal_file.truncate(0).await
     }
 
     /// Retries `attempt` while the disk is full, until the node starts shutting down.
@@ -203,19 +209,19 @@ impl Pages {
         let mut is_waiting = false;
         loop {
             match attempt().await {
-                Err(error) if host::is_full(&error) => {}
+                Err(error) if host::is_disk_full(&error) => {}
                 done => return done,
             }
             if !std::mem::replace(&mut is_waiting, true) {
                 self.host.emit(StoreEvent::TableWaits);
             }
-            if self.stops_within(DISK_FULL_RETRY_DELAY).await {
+            if self.sleep_or_shutdown(DISK_FULL_RETRY_DELAY).await {
                 return Ok(());
             }
         }
     }
 
-    async fn stops_within(&self, pause: Duration) -> bool {
+    async fn sleep_or_shutdown(&self, pause: Duration) -> bool {
         let clock = self.host.clock();
         let mut stopping = pin!(self.host.stopping());
         let mut pause = pin!(clock.sleep(pause));
@@ -227,11 +233,11 @@ impl Pages {
     }
 
     /// Reads the whole data file, as taking a snapshot would.
-    pub(crate) async fn read_all(&self) -> io::Result<()> {
+    pub(crate) async fn read_data_file(&self) -> io::Result<()> {
         let mut at = 0;
-        let end = self.data.len().await?;
+        let end = self.data_file.len().await?;
         while at < end {
-            let piece = self.data.read_at(at, READ_SIZE.min(end - at)).await?;
+            let piece = self.data_file.read_at(at, READ_SIZE.min(end - at)).await?;
             if piece.is_empty() {
                 break;
             }
@@ -246,30 +252,34 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn count(runs: &[PageRun]) -> u64 {
-        runs.iter().map(|run| run.count).sum()
+    fn total_pages(runs: &[PageRun]) -> u64 {
+        runs.iter().map(|run| run.page_count).sum()
     }
 
     #[test]
     fn values_take_whole_pages() {
         assert_eq!(
-            [0, 1, PAGE_PAYLOAD, PAGE_PAYLOAD + 1, 1_000_000].map(Layout::pages),
+            [0, 1, PAGE_PAYLOAD_BYTES, PAGE_PAYLOAD_BYTES + 1, 1_000_000]
+                .map(PageLayout::pages_needed),
             [1, 1, 1, 2, 123]
         );
-        assert_eq!(zeroes(300).len(), 300 * PAGE_SIZE);
+        assert_eq!(zeroed_pages(300).len(), 300 * PAGE_SIZE);
     }
 
     #[test]
     fn checkpoint_writes_each_dirty_page_once() {
-        let mut layout = Layout::default();
+        let mut layout = PageLayout::default();
         let key = Bytes::from_static(b"a");
         for _ in 0..8 {
             assert_eq!(layout.put(&key, 1_000_000), 123);
-            assert_eq!(layout.checkpoint(), None);
+            assert_eq!(layout.checkpoint_if_due(), None);
         }
         layout.put(&key, 1_000_000);
-        assert_eq!(layout.checkpoint(), Some(vec![PageRun { first: 0, count: 123 }]));
-        assert_eq!((layout.journal, layout.end), (0, 123));
+        assert_eq!(
+            layout.checkpoint_if_due(),
+            Some(vec![PageRun { first_page: 0, page_count: 123 }])
+        );
+        assert_eq!((layout.journal_pages, layout.data_pages), (0, 123));
     }
 
     proptest! {
@@ -279,24 +289,24 @@ mod tests {
         fn every_page_has_one_owner(
             steps in prop::collection::vec((0u8..6, 0u64..60_000, any::<bool>()), 0..80),
         ) {
-            let mut layout = Layout::default();
+            let mut layout = PageLayout::default();
             let mut sizes = BTreeMap::new();
             for (key, bytes, put) in steps {
                 let key = Bytes::from(vec![key]);
                 if put {
-                    prop_assert_eq!(layout.put(&key, bytes), Layout::pages(bytes));
-                    sizes.insert(key, Layout::pages(bytes));
+                    prop_assert_eq!(layout.put(&key, bytes), PageLayout::pages_needed(bytes));
+                    sizes.insert(key, PageLayout::pages_needed(bytes));
                 } else {
                     prop_assert_eq!(layout.remove(&key), u64::from(sizes.remove(&key).is_some()));
                 }
                 let mut seen = BTreeSet::new();
-                let owned = layout.allocated.values().flatten().chain(&layout.free);
-                for page in owned.flat_map(|run| run.first..run.first + run.count) {
-                    prop_assert!(page < layout.end && seen.insert(page), "page {}", page);
+                let owned = layout.runs_by_key.values().flatten().chain(&layout.free_runs);
+                for page in owned.flat_map(|run| run.first_page..run.first_page + run.page_count) {
+                    prop_assert!(page < layout.data_pages && seen.insert(page), "page {}", page);
                 }
-                prop_assert_eq!(seen.len() as u64, layout.end);
+                prop_assert_eq!(seen.len() as u64, layout.data_pages);
                 for (key, pages) in &sizes {
-                    prop_assert_eq!(count(&layout.allocated[key]), *pages);
+                    prop_assert_eq!(total_pages(&layout.runs_by_key[key]), *pages);
                 }
             }
         }

@@ -7,7 +7,7 @@ host::plants! {
     /// The store's injected bugs. The first two apply a command twice, which `exactly_once` detects
     /// from the state machines' events. The third makes replicas diverge. The others give clients
     /// results that no ordering of their operations explains.
-    pub(crate) struct Plants {
+    pub(crate) struct InjectedBugs {
         session_forgotten = "a retried command is applied again",
         session_not_in_snapshot = "snapshots omit sessions, and unknown sessions are accepted",
         session_expires_by_own_clock = "each node expires idle sessions by its local clock",

@@ -1,13 +1,13 @@
 //! Turns the result of a Raft proposal into the client's reply.
 
-use raft_driver::rope::Numbers;
+use raft_driver::rope::LittleEndianReader;
 use raft_driver::{Applied, ProposeError};
 
 use crate::command::ApplyResult;
 use crate::wire::{RejectReason, Reply};
 
 /// The store's only Raft group.
-pub(crate) const GROUP: u32 = 1;
+pub(crate) const RAFT_GROUP: u32 = 1;
 
 /// Returns the reply for the result of a proposal.
 pub(crate) fn proposal_reply(outcome: Result<Applied, ProposeError>) -> Reply {
@@ -15,14 +15,18 @@ pub(crate) fn proposal_reply(outcome: Result<Applied, ProposeError>) -> Reply {
 }
 
 fn applied_reply(applied: Applied) -> Reply {
-    match ApplyResult::decode(&mut Numbers(&applied.reply)) {
-        Some(ApplyResult::Opened) => Reply::Opened { session: applied.index },
+    match ApplyResult::decode(&mut LittleEndianReader(&applied.reply)) {
+        Some(ApplyResult::SessionOpened) => Reply::SessionOpened { session_id: applied.index },
         Some(ApplyResult::Done { version }) => Reply::Done { version },
-        Some(ApplyResult::Mismatch { version }) => Reply::Mismatch { version },
+        Some(ApplyResult::VersionMismatch { current_version }) => {
+            Reply::VersionMismatch { current_version }
+        }
         Some(ApplyResult::NoSession) => Reply::NoSession,
-        Some(ApplyResult::Stale) => Reply::Stale,
+        Some(ApplyResult::StaleSequence) => Reply::StaleSequence,
         // The entry was malformed, so the state machine ignored it on every node.
-        Some(ApplyResult::Malformed) | None => Reply::Rejected { reason: RejectReason::Malformed },
+        Some(ApplyResult::Malformed) | None => {
+            Reply::Rejected { reason: RejectReason::MalformedCommand }
+        }
     }
 }
 

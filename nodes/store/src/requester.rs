@@ -10,11 +10,11 @@
 use std::io;
 use std::time::Duration;
 
-use host::{Class, Host, Members, Mono, Receiver, Sender, Style};
+use host::{DeliveryMode, Host, IoClass, Members, Mono, Receiver, Sender};
 
 use crate::wire::{Reply, Request, decode_reply, encode_request};
 
-const CLIENT: Class = Class("client");
+const CLIENT_CLASS: IoClass = IoClass("client");
 /// How long to wait for a connection before trying another node.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long sent data may stay unacknowledged by the node's TCP stack before another node is tried.
@@ -36,7 +36,7 @@ const DELAY_WITHOUT_BACKOFF: Duration = Duration::from_millis(2);
 
 /// Whether a client backs off between attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Pauses {
+pub enum Backoff {
     /// Exponential backoff with jitter.
     #[default]
     Growing,
@@ -60,7 +60,7 @@ pub struct RetryPolicy {
     /// 500 ms.
     pub each: Option<Duration>,
     /// The backoff between attempts.
-    pub pauses: Pauses,
+    pub pauses: Backoff,
     /// If set, every request is sent twice.
     pub twice: Option<DuplicateRequest>,
     /// Disables retries: the client follows redirects to a leader, but gives up after any other
@@ -69,11 +69,11 @@ pub struct RetryPolicy {
 }
 
 /// Returns the retry policy for the next attempt.
-pub(crate) type PolicyFn = Box<dyn Fn() -> RetryPolicy + Send + Sync>;
+pub(crate) type RetryPolicyFn = Box<dyn Fn() -> RetryPolicy + Send + Sync>;
 
 /// The time limits of one operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Timeouts {
+pub(crate) struct OperationTimeouts {
     deadline: Mono,
     /// The default timeout of one attempt.
     per_attempt: Duration,
@@ -84,14 +84,14 @@ enum AttemptError {
     /// The request was not sent.
     Unsent(io::Error),
     /// The request may have reached the node.
-    Sent(io::Error),
+    MaybeSent(io::Error),
 }
 
 /// Returns whether the request of this attempt may have been applied, or may still be. With a
 /// duplicate, that is true even after a rejection, because the duplicate's reply is ignored.
 fn may_be_applied(attempt: &Result<Reply, AttemptError>, duplicated: bool) -> bool {
     match attempt {
-        Ok(Reply::OutcomeUnknown) | Err(AttemptError::Sent(_)) => true,
+        Ok(Reply::OutcomeUnknown) | Err(AttemptError::MaybeSent(_)) => true,
         Ok(_) => duplicated,
         Err(AttemptError::Unsent(_)) => false,
     }
@@ -100,16 +100,16 @@ fn may_be_applied(attempt: &Result<Reply, AttemptError>, duplicated: bool) -> bo
 /// The result of sending a request with retries.
 pub(crate) struct RequestResult {
     /// The definite reply, if any: never `Redirect`, `Busy` or `OutcomeUnknown`.
-    pub(crate) reply: Option<Reply>,
+    pub(crate) definite_reply: Option<Reply>,
     /// Whether any attempt or duplicate was sent and has an unknown outcome.
     pub(crate) maybe_applied: bool,
     /// Which nodes were reached, to explain a missing reply.
-    pub(crate) contact: Contact,
+    pub(crate) leader_contact: LeaderContact,
 }
 
 /// How far a client got in reaching the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contact {
+pub(crate) enum LeaderContact {
     /// No node replied.
     NoReply,
     /// Some nodes replied, but they have no leader, or the leader did not reply.
@@ -119,54 +119,58 @@ pub(crate) enum Contact {
 }
 
 /// Sends requests to the cluster, with redirects and retries.
-pub(crate) struct Requester {
+pub(crate) struct RetryingRequester {
     host: Host,
     pub(crate) members: Members,
-    id: u64,
+    client_id: u64,
     /// The index in `members.all` of the node that gets the next request.
-    target: usize,
+    target_index: usize,
     connection: Option<(Sender, Receiver)>,
-    requests: u64,
+    last_request_id: u64,
     /// The number of consecutive failed attempts.
-    failed_attempts: u32,
-    pub(crate) policy_fn: Option<PolicyFn>,
+    consecutive_failures: u32,
+    pub(crate) policy_fn: Option<RetryPolicyFn>,
     policy: RetryPolicy,
 }
 
-impl Requester {
-    pub(crate) fn new(host: Host, members: Members, id: u64) -> Requester {
+impl RetryingRequester {
+    pub(crate) fn new(host: Host, members: Members, client_id: u64) -> RetryingRequester {
         assert!(!members.all.is_empty(), "a client needs at least one member");
-        let target = (id % members.all.len() as u64) as usize;
+        let target_index = (client_id % members.all.len() as u64) as usize;
         let policy_fn = None;
         let policy = RetryPolicy::default();
-        Requester {
+        RetryingRequester {
             host,
             members,
-            id,
-            target,
+            client_id,
+            target_index,
             connection: None,
-            requests: 0,
-            failed_attempts: 0,
+            last_request_id: 0,
+            consecutive_failures: 0,
             policy_fn,
             policy,
         }
     }
 
-    pub(crate) fn timeouts(&self, within: Duration) -> Timeouts {
-        Timeouts {
+    pub(crate) fn timeouts_from_now(&self, within: Duration) -> OperationTimeouts {
+        OperationTimeouts {
             deadline: self.host.now() + within,
             per_attempt: MIN_ATTEMPT_TIMEOUT.max(within / 4),
         }
     }
 
     /// Sends a request, and retries until it gets a definite reply or the deadline passes.
-    pub(crate) async fn send(&mut self, request: &Request, timeouts: Timeouts) -> RequestResult {
+    pub(crate) async fn send_with_retries(
+        &mut self,
+        request: &Request,
+        timeouts: OperationTimeouts,
+    ) -> RequestResult {
         let mut maybe_applied = false;
-        let mut contact = Contact::NoReply;
+        let mut leader_contact = LeaderContact::NoReply;
         while !self.time_left(timeouts).is_zero() {
-            let attempt = self.attempt(request, timeouts).await;
+            let attempt = self.attempt_request(request, timeouts).await;
             if attempt.is_ok() {
-                contact = Contact::NoLeader;
+                leader_contact = LeaderContact::NoLeader;
             }
             maybe_applied |= may_be_applied(&attempt, self.policy.twice.is_some());
             match attempt {
@@ -176,24 +180,28 @@ impl Requester {
                 {
                     // The next operation starts with another node.
                     self.connection = None;
-                    self.target = (self.target + 1) % self.members.all.len();
+                    self.target_index = (self.target_index + 1) % self.members.all.len();
                     break;
                 }
                 Ok(Reply::Redirect { leader }) => {
                     if leader > 0 && self.members.get(leader).is_none() {
-                        contact = Contact::UnknownLeader;
+                        leader_contact = LeaderContact::UnknownLeader;
                     }
                     self.switch_node(leader, timeouts).await;
                 }
                 Ok(Reply::Busy) => self.back_off(timeouts).await,
                 Ok(Reply::OutcomeUnknown) | Err(_) => self.switch_node(0, timeouts).await,
                 Ok(reply) => {
-                    self.failed_attempts = 0;
-                    return RequestResult { reply: Some(reply), maybe_applied, contact };
+                    self.consecutive_failures = 0;
+                    return RequestResult {
+                        definite_reply: Some(reply),
+                        maybe_applied,
+                        leader_contact,
+                    };
                 }
             }
         }
-        RequestResult { reply: None, maybe_applied, contact }
+        RequestResult { definite_reply: None, maybe_applied, leader_contact }
     }
 
     /// Sends a request once, to the member at index `at`, without following redirects.
@@ -203,65 +211,67 @@ impl Requester {
         request: &Request,
         within: Duration,
     ) -> io::Result<Reply> {
-        if at != self.target {
+        if at != self.target_index {
             self.connection = None;
-            self.target = at;
+            self.target_index = at;
         }
         let deadline = self.host.now() + within;
-        let attempt = self.attempt(request, Timeouts { deadline, per_attempt: within }).await;
-        attempt.map_err(|(AttemptError::Unsent(why) | AttemptError::Sent(why))| why)
+        let attempt = self
+            .attempt_request(request, OperationTimeouts { deadline, per_attempt: within })
+            .await;
+        attempt.map_err(|(AttemptError::Unsent(why) | AttemptError::MaybeSent(why))| why)
     }
 
     /// Switches to `leader` if it is known, and otherwise to the next node after a backoff.
     /// Redirects are ignored after as many failed attempts as there are members: nodes that
     /// redirect in a loop may have been removed without learning of it.
-    async fn switch_node(&mut self, leader: u64, timeouts: Timeouts) {
+    async fn switch_node(&mut self, leader: u64, timeouts: OperationTimeouts) {
         self.connection = None;
         let known = self.members.all.iter().position(|m| m.id == leader);
-        let follow_redirect = (self.failed_attempts as usize) < self.members.all.len();
-        match known.filter(|at| *at != self.target && follow_redirect) {
+        let follow_redirect = (self.consecutive_failures as usize) < self.members.all.len();
+        match known.filter(|at| *at != self.target_index && follow_redirect) {
             Some(at) => {
-                self.target = at;
-                self.failed_attempts += 1;
+                self.target_index = at;
+                self.consecutive_failures += 1;
             }
             None => {
-                self.target = (self.target + 1) % self.members.all.len();
+                self.target_index = (self.target_index + 1) % self.members.all.len();
                 self.back_off(timeouts).await;
             }
         }
     }
 
-    async fn back_off(&mut self, timeouts: Timeouts) {
-        if self.policy.pauses == Pauses::None {
-            self.failed_attempts += 1;
+    async fn back_off(&mut self, timeouts: OperationTimeouts) {
+        if self.policy.pauses == Backoff::None {
+            self.consecutive_failures += 1;
             let clock = self.host.clock();
             return clock
                 .sleep_until(timeouts.deadline.min(clock.now() + DELAY_WITHOUT_BACKOFF))
                 .await;
         }
-        let backoff = (INITIAL_BACKOFF * (1 << self.failed_attempts.min(3))).min(MAX_BACKOFF);
-        self.failed_attempts += 1;
+        let backoff = (INITIAL_BACKOFF * (1 << self.consecutive_failures.min(3))).min(MAX_BACKOFF);
+        self.consecutive_failures += 1;
         let shortest = backoff / 2;
         let longest = backoff * 3 / 2;
-        let mut rng = self.host.rng("client_pause", self.id << 32 | self.requests);
+        let mut rng = self.host.rng("client_pause", self.client_id << 32 | self.last_request_id);
         let ns = rng.between(shortest.as_nanos() as u64, longest.as_nanos() as u64);
         let clock = self.host.clock();
         clock.sleep_until(timeouts.deadline.min(clock.now() + Duration::from_nanos(ns))).await;
     }
 
-    fn time_left(&self, timeouts: Timeouts) -> Duration {
+    fn time_left(&self, timeouts: OperationTimeouts) -> Duration {
         timeouts.deadline.since(self.host.now())
     }
 
     /// Sends one request to the current node and waits for the reply. Drops the connection if none
     /// arrives.
-    async fn attempt(
+    async fn attempt_request(
         &mut self,
         request: &Request,
-        timeouts: Timeouts,
+        timeouts: OperationTimeouts,
     ) -> Result<Reply, AttemptError> {
-        self.requests += 1;
-        let id = self.requests;
+        self.last_request_id += 1;
+        let id = self.last_request_id;
         self.policy = self.policy_fn.as_ref().map_or(self.policy, |policy_fn| policy_fn());
         self.connect(timeouts).await.map_err(AttemptError::Unsent)?;
         let (mut tx, mut rx) = self.connection.take().expect("connected above");
@@ -273,7 +283,7 @@ impl Requester {
             tx.give_up_after(within.max(TCP_ACK_TIMEOUT));
         }
         let exchange = async {
-            tx.send(CLIENT, frame).await?;
+            tx.send(CLIENT_CLASS, frame).await?;
             loop {
                 let frame = rx.recv().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
                 let (reply_id, reply) = decode_reply(&frame).ok_or(io::ErrorKind::InvalidData)?;
@@ -285,7 +295,7 @@ impl Requester {
         if let Some(duplicate) = self.policy.twice {
             self.send_duplicate(duplicate, id, request);
         }
-        match self.host.clock().within(within, exchange).await {
+        match self.host.clock().timeout(within, exchange).await {
             Some(Ok(reply)) => {
                 if is_large {
                     tx.give_up_after(TCP_ACK_TIMEOUT);
@@ -293,10 +303,13 @@ impl Requester {
                 self.connection = Some((tx, rx));
                 Ok(reply)
             }
-            Some(Err(why)) => Err(AttemptError::Sent(why)),
+            Some(Err(why)) => Err(AttemptError::MaybeSent(why)),
             None => {
                 tx.abort();
-                Err(AttemptError::Sent(io::Error::new(io::ErrorKind::TimedOut, "no reply in time")))
+                Err(AttemptError::MaybeSent(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "no reply in time",
+                )))
             }
         }
     }
@@ -304,31 +317,32 @@ impl Requester {
     /// Sends a duplicate of the request, with the same id, from a separate task.
     fn send_duplicate(&self, duplicate: DuplicateRequest, id: u64, request: &Request) {
         let nodes = &self.members.all;
-        let to = (self.target + usize::from(duplicate.elsewhere)) % nodes.len();
+        let to = (self.target_index + usize::from(duplicate.elsewhere)) % nodes.len();
         let addr = nodes[to].client_addr.clone();
         let frame = encode_request(id, request);
         let host = self.host.clone();
         let copy = async move {
             let clock = host.clock();
             clock.sleep(duplicate.after).await;
-            let Ok(conn) = host.net().dial(&addr, CONNECT_TIMEOUT, Style::Stream).await else {
+            let Ok(conn) = host.net().dial(&addr, CONNECT_TIMEOUT, DeliveryMode::Stream).await
+            else {
                 return;
             };
             let (mut tx, mut rx) = conn.split();
-            if tx.send(CLIENT, frame).await.is_ok() {
+            if tx.send(CLIENT_CLASS, frame).await.is_ok() {
                 // Wait for the reply: closing earlier could reset the connection before the node
                 // reads the request.
-                let _ = clock.within(MIN_ATTEMPT_TIMEOUT, rx.recv()).await;
+                let _ = clock.timeout(MIN_ATTEMPT_TIMEOUT, rx.recv()).await;
             }
         };
         drop(self.host.thread("copies").spawn("client_copy", copy));
     }
 
-    async fn connect(&mut self, timeouts: Timeouts) -> io::Result<()> {
+    async fn connect(&mut self, timeouts: OperationTimeouts) -> io::Result<()> {
         if self.connection.is_none() {
-            let addr = &self.members.all[self.target].client_addr;
+            let addr = &self.members.all[self.target_index].client_addr;
             let within = CONNECT_TIMEOUT.min(self.time_left(timeouts));
-            let (tx, rx) = self.host.net().dial(addr, within, Style::Stream).await?.split();
+            let (tx, rx) = self.host.net().dial(addr, within, DeliveryMode::Stream).await?.split();
             tx.give_up_after(TCP_ACK_TIMEOUT);
             self.connection = Some((tx, rx));
         }
@@ -345,7 +359,7 @@ mod tests {
         let error = || io::Error::from(io::ErrorKind::TimedOut);
         for duplicated in [false, true] {
             assert!(may_be_applied(&Ok(Reply::OutcomeUnknown), duplicated));
-            assert!(may_be_applied(&Err(AttemptError::Sent(error())), duplicated));
+            assert!(may_be_applied(&Err(AttemptError::MaybeSent(error())), duplicated));
             assert!(!may_be_applied(&Err(AttemptError::Unsent(error())), duplicated));
             for reply in [Reply::Busy, Reply::Redirect { leader: 2 }, Reply::NoSession] {
                 assert_eq!(may_be_applied(&Ok(reply), duplicated), duplicated);

@@ -16,18 +16,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Conn, Host, Listener, Members, Mutex, Task, Thread};
-use raft_driver::members::{Changed, Target};
+use raft_driver::members::{MembershipOutcome, TargetMembership};
 use raft_driver::{ProposeError, Raft};
 
 use crate::Config;
-use crate::batch::{Proposer, Write};
-use crate::command::Command;
-use crate::config::Close;
-use crate::connection::{self, Limits, Outbox};
+use crate::batch::{ClientWrite, WriteProposer};
+use crate::command::LogCommand;
+use crate::config::TableCloseMode;
+use crate::connection::{self, ConnectionLimits, Outbox};
 use crate::event::StoreEvent;
 use crate::machine::SharedTable;
-use crate::plants::Plants;
-use crate::proposal::{GROUP, error_reply, proposal_reply};
+use crate::plants::InjectedBugs;
+use crate::proposal::{RAFT_GROUP, error_reply, proposal_reply};
 use crate::wire::{Item, RejectReason, Reply, Request};
 
 /// How long to wait after a failed `accept`.
@@ -43,18 +43,19 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         .get(members.me)
         .ok_or_else(|| invalid("this host is not a member of the cluster".into()))?;
     let table = SharedTable::open(&host, &config).await?;
-    let machine = |_| -> Box<dyn raft_driver::StateMachine> { Box::new(table.machine()) };
-    let raft = raft_driver::start(&host, &config.raft, &members, &[GROUP], machine).await?;
+    let machine = |_| -> Box<dyn raft_driver::StateMachine> { Box::new(table.new_state_machine()) };
+    let raft = raft_driver::start(&host, &config.raft, &members, &[RAFT_GROUP], machine).await?;
     let listener = host.net().listen(&me.client_addr).await?;
-    host.emit(StoreEvent::Serving { keys: table.lock().keys() });
-    let thread = host.thread("client");
+    host.emit(StoreEvent::Serving { keys: table.lock().key_count() });
+    let client_thread = host.thread("client");
     let table_and_peers = (&table, members.all.len() as u64 - 1);
-    let (writes, batching) = Proposer::new(&host, &thread, &raft, &config.own, table_and_peers);
-    let batching = batching.map(|batching| thread.spawn("store_batches", batching));
-    let node = Arc::new(Node {
-        thread,
-        writes,
-        plants: Plants::of(&host),
+    let (proposer, batching) =
+        WriteProposer::new(&host, &client_thread, &raft, &config.own, table_and_peers);
+    let batching = batching.map(|batching| client_thread.spawn("store_batches", batching));
+    let node = Arc::new(StoreNode {
+        client_thread,
+        proposer,
+        injected_bugs: InjectedBugs::of(&host),
         host,
         config,
         members,
@@ -62,7 +63,8 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         table,
         connections: Mutex::new(BTreeMap::new()),
     });
-    let accepting = node.thread.spawn("store_accept", accept(node.clone(), listener));
+    let accepting =
+        node.client_thread.spawn("store_accept", accept_connections(node.clone(), listener));
     let settings = &node.config.own;
     let collecting = (!settings.collect_every.is_zero()).then(|| {
         let work = collect_garbage_periodically(
@@ -70,7 +72,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
             settings.collect_every,
             settings.collect_above.0,
         );
-        node.thread.spawn("store_collect", work)
+        node.client_thread.spawn("store_collect", work)
     });
     let mut ended = pin!(node.raft.ended());
     let mut stopping = pin!(node.host.stopping());
@@ -83,7 +85,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let outcome = match early {
         Some(outcome) => outcome,
         None => {
-            if node.config.own.close == Close::AtOnce {
+            if node.config.own.close == TableCloseMode::AtOnce {
                 node.table.close();
             }
             let outcome = ended.await;
@@ -91,7 +93,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         }
     };
     batching.into_iter().chain(collecting).for_each(Task::cancel);
-    node.close().await;
+    node.close_connections().await;
     outcome
 }
 
@@ -107,49 +109,49 @@ async fn collect_garbage_periodically(host: Host, every: Duration, above: u64) {
 }
 
 /// A client connection's outbox and tasks.
-struct Connection {
+struct ClientConnection {
     outbox: Outbox,
-    receiving: Task,
-    replying: Task,
+    receive_task: Task,
+    reply_task: Task,
 }
 
-struct Node {
+struct StoreNode {
     host: Host,
-    plants: Plants,
-    thread: Thread,
+    injected_bugs: InjectedBugs,
+    client_thread: Thread,
     config: Config,
     members: Members,
     raft: Raft,
-    writes: Proposer,
+    proposer: WriteProposer,
     table: SharedTable,
     /// The open connections, numbered in the order in which they were accepted.
-    connections: Mutex<BTreeMap<u64, Connection>>,
+    connections: Mutex<BTreeMap<u64, ClientConnection>>,
 }
 
-impl Node {
+impl StoreNode {
     /// Closes all connections once their last replies are sent, or after `REPLY_DRAIN_TIMEOUT`.
-    async fn close(&self) {
+    async fn close_connections(&self) {
         let open = std::mem::take(&mut *self.connections.lock());
         let mut outboxes = Vec::new();
         let mut replying = Vec::new();
         for connection in open.into_values() {
-            connection.receiving.cancel();
-            connection.outbox.finish();
+            connection.receive_task.cancel();
+            connection.outbox.drain_and_close();
             outboxes.push(connection.outbox);
-            replying.push(connection.replying);
+            replying.push(connection.reply_task);
         }
         let sent = async {
             for task in replying {
                 task.join().await;
             }
         };
-        if self.host.clock().within(REPLY_DRAIN_TIMEOUT, sent).await.is_none() {
+        if self.host.clock().timeout(REPLY_DRAIN_TIMEOUT, sent).await.is_none() {
             outboxes.iter().for_each(Outbox::close);
         }
     }
 }
 
-async fn accept(node: Arc<Node>, listener: Listener) {
+async fn accept_connections(node: Arc<StoreNode>, listener: Listener) {
     for number in 0.. {
         match listener.accept().await {
             Ok(conn) if node.connections.lock().len() as u64 >= node.config.own.max_clients => {
@@ -163,109 +165,123 @@ async fn accept(node: Arc<Node>, listener: Listener) {
 
 /// Spawns the two tasks of a connection. They run on the accepting thread, so neither can finish
 /// before the connection is registered.
-fn start_connection(node: &Arc<Node>, number: u64, conn: Conn) {
+fn start_connection(node: &Arc<StoreNode>, number: u64, conn: Conn) {
     let (tx, rx) = conn.split();
     let outbox = Outbox::default();
     let settings = &node.config.own;
-    let limits = Limits { requests: settings.max_requests, idle: settings.idle_timeout };
+    let limits = ConnectionLimits {
+        max_requests: settings.max_requests,
+        idle_timeout: settings.idle_timeout,
+    };
     let server = node.clone();
-    let serve = move |outbox: &Outbox, id, request| serve(&server, outbox, id, request);
-    let receiving = connection::receive(node.host.clone(), rx, outbox.clone(), limits, serve);
+    let serve = move |outbox: &Outbox, id, request| dispatch_request(&server, outbox, id, request);
+    let receiving =
+        connection::receive_requests(node.host.clone(), rx, outbox.clone(), limits, serve);
     let replying = connection::send_replies(tx, outbox.clone());
     let server = node.clone();
     let replying = async move {
         let closed_gracefully = replying.await;
         // Injected bug: an aborted connection keeps its slot forever, a common leak in connection
         // pools.
-        if !closed_gracefully && server.plants.place_not_freed {
+        if !closed_gracefully && server.injected_bugs.place_not_freed {
             return;
         }
         if let Some(ended) = server.connections.lock().remove(&number) {
-            ended.receiving.cancel();
+            ended.receive_task.cancel();
         }
     };
-    let receiving = node.thread.spawn("store_receive", receiving);
-    let replying = node.thread.spawn("store_reply", replying);
-    node.connections.lock().insert(number, Connection { outbox, receiving, replying });
+    let receive_task = node.client_thread.spawn("store_receive", receiving);
+    let reply_task = node.client_thread.spawn("store_reply", replying);
+    node.connections.lock().insert(number, ClientConnection { outbox, receive_task, reply_task });
 }
 
 /// Starts a request; its reply will be pushed into the outbox.
-fn serve(node: &Arc<Node>, outbox: &Outbox, id: u64, request: Request) {
+fn dispatch_request(node: &Arc<StoreNode>, outbox: &Outbox, request_id: u64, request: Request) {
     let settings = &node.config.own;
     match request {
         Request::Write { value, .. } if value.len() as u64 > settings.max_value.0 => {
-            outbox.push(id, Reply::Rejected { reason: RejectReason::ValueTooLong });
+            outbox.push(request_id, Reply::Rejected { reason: RejectReason::ValueTooLong });
         }
         Request::Write { value, .. }
             if node.table.buffers.allocate_text("request", value.len() as u64).is_err() =>
         {
-            outbox.push(id, Reply::Busy);
+            outbox.push(request_id, Reply::Busy);
         }
         Request::Write { origin, action, key, value } => {
             let outbox = outbox.clone();
-            node.writes.start(node.members.me, Write { outbox, id, origin, action, key, value });
+            node.proposer.start_write(
+                node.members.me,
+                ClientWrite { outbox, request_id, origin, action, key, value },
+            );
         }
-        Request::Open => open_session(node, outbox, id),
-        Request::Get { key } if node.plants.stale_get => {
-            outbox.push(id, look_up(&node.table, &key));
+        Request::OpenSession => open_session(node, outbox, request_id),
+        Request::Get { key } if node.injected_bugs.stale_get => {
+            outbox.push(request_id, look_up_key(&node.table, &key));
         }
-        Request::Get { key } => read(node, outbox, id, move |table| look_up(table, &key)),
-        Request::Range { from, to, limit } => {
+        Request::Get { key } => {
+            start_linearizable_read(node, outbox, request_id, move |table| look_up_key(table, &key))
+        }
+        Request::Range { start_key, end_key, max_items } => {
             let max_bytes = settings.max_range.0;
-            read(node, outbox, id, move |table| list(table, &from, &to, limit, max_bytes));
+            start_linearizable_read(node, outbox, request_id, move |table| {
+                read_range(table, &start_key, &end_key, max_items, max_bytes)
+            });
         }
-        Request::Transfer { to } if node.members.get(to).is_none() => {
-            outbox.push(id, Reply::Rejected { reason: RejectReason::NoSuchMember });
+        Request::TransferLeadership { to } if node.members.get(to).is_none() => {
+            outbox.push(request_id, Reply::Rejected { reason: RejectReason::NoSuchMember });
         }
-        Request::Transfer { to } => transfer(node, outbox, id, to),
-        Request::Members => reply_with_membership(node, outbox, id),
-        Request::Addresses => {
+        Request::TransferLeadership { to } => transfer_leadership(node, outbox, request_id, to),
+        Request::GetMembership => reply_with_membership(node, outbox, request_id),
+        Request::GetAddresses => {
             let addr =
                 |m: &host::Member| (m.id, Bytes::copy_from_slice(m.client_addr.0.as_bytes()));
-            outbox.push(id, Reply::Addresses(node.members.all.iter().map(addr).collect()));
+            outbox.push(request_id, Reply::Addresses(node.members.all.iter().map(addr).collect()));
         }
-        Request::Change(target) => change_membership(node, outbox, id, target),
+        Request::ChangeMembership(target) => change_membership(node, outbox, request_id, target),
         Request::Status => {
             let table = node.table.lock();
-            let index = table.index;
-            let hash = table.hash();
-            let keys = table.keys();
-            let me = node.members.me;
-            let leader = node.raft.leader(GROUP);
-            outbox.push(id, Reply::Status { me, leader, index, hash, keys });
+            let applied_index = table.applied_index;
+            let state_hash = table.state_hash();
+            let key_count = table.key_count();
+            let member_id = node.members.me;
+            let leader = node.raft.leader(RAFT_GROUP);
+            outbox.push(
+                request_id,
+                Reply::Status { member_id, leader, applied_index, state_hash, key_count },
+            );
         }
     }
 }
 
-fn open_session(node: &Node, outbox: &Outbox, id: u64) {
+fn open_session(node: &StoreNode, outbox: &Outbox, id: u64) {
     let outbox = outbox.clone();
-    let open = Command::Open { limit: node.config.own.max_sessions }.encode();
-    node.raft.propose_with(GROUP, &open, Bytes::new(), crc32fast::hash(b""), move |done| {
+    let open = LogCommand::OpenSession { max_sessions: node.config.own.max_sessions }.encode();
+    node.raft.propose_with(RAFT_GROUP, &open, Bytes::new(), crc32fast::hash(b""), move |done| {
         outbox.push(id, proposal_reply(done));
     });
 }
 
-fn read(
-    node: &Node,
+fn start_linearizable_read(
+    node: &StoreNode,
     outbox: &Outbox,
     id: u64,
     query: impl FnOnce(&SharedTable) -> Reply + Send + 'static,
 ) {
     let outbox = outbox.clone();
     let table = node.table.clone();
-    node.raft.read_with(GROUP, move |outcome| {
+    node.raft.read_with(RAFT_GROUP, move |outcome| {
         outbox.push(id, outcome.map_or_else(error_reply, |()| query(&table)));
     });
 }
 
 /// Transfers leadership to `to`. Succeeds if `to` is already the leader, so that a client can retry
 /// after an unknown outcome.
-fn transfer(node: &Node, outbox: &Outbox, id: u64, to: u64) {
-    if to == node.members.me && node.raft.leader(GROUP) == to {
+fn transfer_leadership(node: &StoreNode, outbox: &Outbox, id: u64, to: u64) {
+    if to == node.members.me && node.raft.leader(RAFT_GROUP) == to {
         return outbox.push(id, Reply::Done { version: 0 });
     }
     let outbox = outbox.clone();
-    node.raft.transfer_with(GROUP, to, move |outcome| {
+    node.raft.transfer_with(RAFT_GROUP, to, move |outcome| {
         outbox.push(
             id,
             match outcome {
@@ -279,66 +295,71 @@ fn transfer(node: &Node, outbox: &Outbox, id: u64, to: u64) {
 }
 
 /// Replies with the membership if this node considers itself the leader, and redirects otherwise.
-fn reply_with_membership(node: &Node, outbox: &Outbox, id: u64) {
-    let leader = node.raft.leader(GROUP);
+fn reply_with_membership(node: &StoreNode, outbox: &Outbox, id: u64) {
+    let leader = node.raft.leader(RAFT_GROUP);
     outbox.push(
         id,
         match leader == node.members.me {
-            true => Reply::Members(node.raft.membership(GROUP)),
+            true => Reply::Membership(node.raft.membership(RAFT_GROUP)),
             false => Reply::Redirect { leader },
         },
     );
 }
 
-fn change_membership(node: &Node, outbox: &Outbox, id: u64, target: Target) {
+fn change_membership(node: &StoreNode, outbox: &Outbox, id: u64, target: TargetMembership) {
     let outbox = outbox.clone();
-    node.raft.change_with(GROUP, target, move |outcome| {
+    node.raft.change_membership_with(RAFT_GROUP, target, move |outcome| {
         outbox.push(
             id,
             match outcome {
-                Ok(Changed::Done { index }) => Reply::Done { version: index },
-                Ok(Changed::Refused(why)) => Reply::Rejected { reason: RejectReason::Change(why) },
+                Ok(MembershipOutcome::Done { index }) => Reply::Done { version: index },
+                Ok(MembershipOutcome::Refused(why)) => {
+                    Reply::Rejected { reason: RejectReason::MembershipChange(why) }
+                }
                 Err(error) => error_reply(error),
             },
         );
     });
 }
 
-fn look_up(table: &SharedTable, key: &[u8]) -> Reply {
+fn look_up_key(table: &SharedTable, key: &[u8]) -> Reply {
     let found = table.lock().get(key).cloned();
-    let Some(item) = found else { return Reply::Missing };
+    let Some(item) = found else { return Reply::KeyNotFound };
     if table.buffers.allocate_text("reply", item.len()).is_err() {
         return Reply::Busy;
     }
     match item.value() {
-        Some(value) => {
-            Reply::Value { version: item.version, client: item.client, op: item.op, value }
-        }
-        None => Reply::Rejected { reason: RejectReason::Unreadable },
+        Some(value) => Reply::Value {
+            version: item.version,
+            client_id: item.client_id,
+            op_id: item.op_id,
+            value,
+        },
+        None => Reply::Rejected { reason: RejectReason::UnreadableValue },
     }
 }
 
 /// Returns at most `limit` items and `max_bytes` bytes of a range. The first item may exceed
 /// `max_bytes`.
-fn list(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, max_bytes: u64) -> Reply {
+fn read_range(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, max_bytes: u64) -> Reply {
     let table = shared.lock();
     let mut items = Vec::new();
     let mut bytes = 0;
     for (key, item) in table.range(from, to) {
         bytes += Item::len(key, item.len());
         if items.len() >= limit as usize || (bytes > max_bytes && !items.is_empty()) {
-            return Reply::Listing { items, more: true };
+            return Reply::RangeItems { items, has_more: true };
         }
         if shared.buffers.allocate_text("reply", item.len()).is_err() {
             return Reply::Busy;
         }
         let version = item.version;
-        let client = item.client;
-        let op = item.op;
+        let client = item.client_id;
+        let op = item.op_id;
         let Some(value) = item.value() else {
-            return Reply::Rejected { reason: RejectReason::Unreadable };
+            return Reply::Rejected { reason: RejectReason::UnreadableValue };
         };
         items.push(Item { key: key.clone(), version, client, op, value });
     }
-    Reply::Listing { items, more: false }
+    Reply::RangeItems { items, has_more: false }
 }

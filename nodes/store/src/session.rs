@@ -11,26 +11,32 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, BytesMut};
-use raft_driver::rope::Numbers;
-use raft_driver::{GENESIS, chain};
+use raft_driver::rope::LittleEndianReader;
+use raft_driver::{EMPTY_LOG_HASH, extend_chain_hash};
 
-use crate::command::{ApplyResult, Origin};
+use crate::command::{ApplyResult, CommandOrigin};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Session {
+struct SessionRecord {
     /// The sequence number of the last command; 0 before the first.
-    sequence: u64,
+    last_sequence: u64,
     /// The result of the last command.
-    result: ApplyResult,
+    last_result: ApplyResult,
     /// The log index of the last entry that used this session.
-    last_used: u64,
+    last_used_index: u64,
 }
 
-impl Session {
+impl SessionRecord {
     fn hash(&self, id: u64) -> u64 {
-        let result = self.result.encode();
-        let version = Numbers(&result[1..]).u64().expect("eight bytes");
-        chain(chain(GENESIS, id, self.sequence, result[0].into(), 1), self.last_used, version, 0, 0)
+        let result = self.last_result.encode();
+        let version = LittleEndianReader(&result[1..]).u64().expect("eight bytes");
+        extend_chain_hash(
+            extend_chain_hash(EMPTY_LOG_HASH, id, self.last_sequence, result[0].into(), 1),
+            self.last_used_index,
+            version,
+            0,
+            0,
+        )
     }
 }
 
@@ -49,63 +55,71 @@ pub(crate) enum SequenceCheck {
 
 /// The session table.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sessions {
-    all: BTreeMap<u64, Session>,
+pub(crate) struct SessionTable {
+    by_id: BTreeMap<u64, SessionRecord>,
     /// Session ids by the log index of their last use. An entry uses one session, so the keys are
     /// unique.
-    by_use: BTreeMap<u64, u64>,
+    ids_by_last_use: BTreeMap<u64, u64>,
     hash: u64,
 }
 
 /// The encoded size of a session in a snapshot, in bytes.
-pub(crate) const LEN: usize = 24 + ApplyResult::LEN;
+pub(crate) const ENCODED_SESSION_LEN: usize = 24 + ApplyResult::ENCODED_LEN;
 
-impl Sessions {
+impl SessionTable {
     pub(crate) fn len(&self) -> usize {
-        self.all.len()
+        self.by_id.len()
     }
 
     pub(crate) fn hash(&self) -> u64 {
         self.hash
     }
 
-    fn insert(&mut self, id: u64, session: Session) {
+    fn insert(&mut self, id: u64, session: SessionRecord) {
         self.remove(id);
         self.hash = self.hash.wrapping_add(session.hash(id));
-        self.by_use.insert(session.last_used, id);
-        self.all.insert(id, session);
+        self.ids_by_last_use.insert(session.last_used_index, id);
+        self.by_id.insert(id, session);
     }
 
     fn remove(&mut self, id: u64) {
-        if let Some(old) = self.all.remove(&id) {
+        if let Some(old) = self.by_id.remove(&id) {
             self.hash = self.hash.wrapping_sub(old.hash(id));
-            self.by_use.remove(&old.last_used);
+            self.ids_by_last_use.remove(&old.last_used_index);
         }
     }
 
     /// Opens a session with the id `index`, evicting the least recently used ones to stay within
     /// `limit`.
     pub(crate) fn open(&mut self, index: u64, limit: u64) {
-        while self.all.len() as u64 >= limit.max(1) {
-            let (_, oldest) = self.by_use.pop_first().expect("every session is in `by_use`");
+        while self.by_id.len() as u64 >= limit.max(1) {
+            let (_, oldest) =
+                self.ids_by_last_use.pop_first().expect("every session is in `by_use`");
             self.remove(oldest);
         }
-        self.insert(index, Session { sequence: 0, result: ApplyResult::Opened, last_used: index });
+        self.insert(
+            index,
+            SessionRecord {
+                last_sequence: 0,
+                last_result: ApplyResult::SessionOpened,
+                last_used_index: index,
+            },
+        );
     }
 
     /// Injected bug: removes the sessions that have not been used after `index`.
-    pub(crate) fn expire(&mut self, index: u64) {
-        let idle: Vec<u64> = self.by_use.range(..=index).map(|(_, id)| *id).collect();
+    pub(crate) fn expire_unused_since(&mut self, index: u64) {
+        let idle: Vec<u64> = self.ids_by_last_use.range(..=index).map(|(_, id)| *id).collect();
         idle.into_iter().for_each(|id| self.remove(id));
     }
 
     /// Classifies a command as new, duplicate, stale or without a session.
-    pub(crate) fn check_sequence(&self, origin: &Origin) -> SequenceCheck {
-        match self.all.get(&origin.session) {
+    pub(crate) fn check_sequence(&self, origin: &CommandOrigin) -> SequenceCheck {
+        match self.by_id.get(&origin.session_id) {
             None => SequenceCheck::NoSession,
-            Some(s) if origin.sequence > s.sequence => SequenceCheck::Next,
-            Some(s) if origin.sequence == s.sequence && s.sequence > 0 => {
-                SequenceCheck::Duplicate(s.result)
+            Some(s) if origin.sequence > s.last_sequence => SequenceCheck::Next,
+            Some(s) if origin.sequence == s.last_sequence && s.last_sequence > 0 => {
+                SequenceCheck::Duplicate(s.last_result)
             }
             Some(_) => SequenceCheck::Stale,
         }
@@ -113,45 +127,50 @@ impl Sessions {
 
     /// Marks the session as used by the entry at `index`.
     pub(crate) fn touch(&mut self, id: u64, index: u64) {
-        if let Some(session) = self.all.get(&id).copied() {
-            self.insert(id, Session { last_used: index, ..session });
+        if let Some(session) = self.by_id.get(&id).copied() {
+            self.insert(id, SessionRecord { last_used_index: index, ..session });
         }
     }
 
     /// Stores the result of a command that was applied at `index`.
-    pub(crate) fn record_result(&mut self, origin: &Origin, result: ApplyResult, index: u64) {
+    pub(crate) fn record_result(
+        &mut self,
+        origin: &CommandOrigin,
+        last_result: ApplyResult,
+        index: u64,
+    ) {
         self.insert(
-            origin.session,
-            Session { sequence: origin.sequence, result, last_used: index },
+            origin.session_id,
+            SessionRecord { last_sequence: origin.sequence, last_result, last_used_index: index },
         );
     }
 
     /// Appends all sessions to `out`, in order of id.
     pub(crate) fn encode(&self, out: &mut BytesMut) {
-        for (id, session) in &self.all {
+        for (id, session) in &self.by_id {
             out.put_u64_le(*id);
-            out.put_u64_le(session.sequence);
-            out.put_u64_le(session.last_used);
-            out.put_slice(&session.result.encode());
+            out.put_u64_le(session.last_sequence);
+            out.put_u64_le(session.last_used_index);
+            out.put_slice(&session.last_result.encode());
         }
     }
 
     /// Decodes the sessions of a snapshot at log index `index`. Returns `None` if `encode` could
     /// not have produced these bytes.
-    pub(crate) fn decode(bytes: &[u8], index: u64) -> Option<Sessions> {
-        let mut sessions = Sessions::default();
-        let mut n = Numbers(bytes);
+    pub(crate) fn decode(bytes: &[u8], index: u64) -> Option<SessionTable> {
+        let mut sessions = SessionTable::default();
+        let mut n = LittleEndianReader(bytes);
         let mut last = 0;
         while !n.0.is_empty() {
             let id = n.u64()?;
-            let sequence = n.u64()?;
-            let last_used = n.u64()?;
-            let result = ApplyResult::decode(&mut n)?;
-            let in_order = last < id && id <= last_used && last_used <= index;
-            if !in_order || sessions.by_use.contains_key(&last_used) {
+            let last_sequence = n.u64()?;
+            let last_used_index = n.u64()?;
+            let last_result = ApplyResult::decode(&mut n)?;
+            let in_order = last < id && id <= last_used_index && last_used_index <= index;
+            if !in_order || sessions.ids_by_last_use.contains_key(&last_used_index) {
                 return None;
             }
-            sessions.insert(id, Session { sequence, result, last_used });
+            sessions.insert(id, SessionRecord { last_sequence, last_result, last_used_index });
             last = id;
         }
         Some(sessions)
@@ -163,42 +182,42 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn origin(session: u64, sequence: u64) -> Origin {
-        Origin { session, sequence, client: 0, op: 0 }
+    fn command_origin(session_id: u64, sequence: u64) -> CommandOrigin {
+        CommandOrigin { session_id, sequence, client_id: 0, op_id: 0 }
     }
 
     #[test]
     fn new_duplicate_and_stale_commands_are_distinguished() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionTable::default();
         sessions.open(5, 10);
         assert_eq!(
-            sessions.check_sequence(&origin(5, 0)),
+            sessions.check_sequence(&command_origin(5, 0)),
             SequenceCheck::Stale,
             "sequence numbers start at 1"
         );
-        assert_eq!(sessions.check_sequence(&origin(5, 1)), SequenceCheck::Next);
-        assert_eq!(sessions.check_sequence(&origin(6, 1)), SequenceCheck::NoSession);
-        sessions.record_result(&origin(5, 3), ApplyResult::Done { version: 7 }, 7);
+        assert_eq!(sessions.check_sequence(&command_origin(5, 1)), SequenceCheck::Next);
+        assert_eq!(sessions.check_sequence(&command_origin(6, 1)), SequenceCheck::NoSession);
+        sessions.record_result(&command_origin(5, 3), ApplyResult::Done { version: 7 }, 7);
         assert_eq!(
-            sessions.check_sequence(&origin(5, 3)),
+            sessions.check_sequence(&command_origin(5, 3)),
             SequenceCheck::Duplicate(ApplyResult::Done { version: 7 })
         );
-        assert_eq!(sessions.check_sequence(&origin(5, 2)), SequenceCheck::Stale);
-        assert_eq!(sessions.check_sequence(&origin(5, 4)), SequenceCheck::Next);
+        assert_eq!(sessions.check_sequence(&command_origin(5, 2)), SequenceCheck::Stale);
+        assert_eq!(sessions.check_sequence(&command_origin(5, 4)), SequenceCheck::Next);
     }
 
     #[test]
     fn least_recently_used_session_is_evicted() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionTable::default();
         (1..=3).for_each(|index| sessions.open(index, 3));
         sessions.touch(1, 4);
         sessions.open(5, 3);
-        let ids = |sessions: &Sessions| sessions.all.keys().copied().collect::<Vec<_>>();
+        let ids = |sessions: &SessionTable| sessions.by_id.keys().copied().collect::<Vec<_>>();
         assert_eq!(ids(&sessions), [1, 3, 5]);
         // A smaller limit evicts more than one.
         sessions.open(6, 2);
         assert_eq!(ids(&sessions), [5, 6]);
-        assert_eq!(sessions.by_use.len(), sessions.len());
+        assert_eq!(sessions.ids_by_last_use.len(), sessions.len());
     }
 
     proptest! {
@@ -206,30 +225,30 @@ mod tests {
         fn sessions_and_their_hash_round_trip(
             steps in prop::collection::vec((0u8..3, 1u64..40, 1u64..6, 1u64..6), 0..40),
         ) {
-            let mut sessions = Sessions::default();
+            let mut sessions = SessionTable::default();
             let mut index = 0;
             for (kind, id, sequence, limit) in steps {
                 index += 1;
                 match kind {
                     0 => sessions.open(index, limit),
                     1 => sessions.touch(id, index),
-                    _ if sessions.all.contains_key(&id) => {
-                        let result = ApplyResult::Mismatch { version: 9 };
-                        sessions.record_result(&origin(id, sequence), result, index);
+                    _ if sessions.by_id.contains_key(&id) => {
+                        let result = ApplyResult::VersionMismatch { current_version: 9 };
+                        sessions.record_result(&command_origin(id, sequence), result, index);
                     }
                     _ => {}
                 }
             }
             let mut out = BytesMut::new();
             sessions.encode(&mut out);
-            prop_assert_eq!(out.len(), sessions.len() * LEN);
-            let decoded = Sessions::decode(&out, index);
+            prop_assert_eq!(out.len(), sessions.len() * ENCODED_SESSION_LEN);
+            let decoded = SessionTable::decode(&out, index);
             prop_assert_eq!(decoded, Some(sessions));
         }
 
         #[test]
         fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = Sessions::decode(&bytes, u64::MAX);
+            let _ = SessionTable::decode(&bytes, u64::MAX);
         }
     }
 }

@@ -25,43 +25,43 @@
 
 use bytes::{BufMut, Bytes};
 use host::Chunks;
-use raft_driver::members::{Membership, Refusal, Target};
-use raft_driver::rope::{Numbers, Reader};
+use raft_driver::members::{Membership, MembershipRefusal, TargetMembership};
+use raft_driver::rope::{LittleEndianReader, RopeReader};
 
-use crate::command::{Action, MAX_KEY, Origin};
+use crate::command::{CommandOrigin, MAX_KEY_LEN, WriteAction};
 
 /// A request from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     /// Open a session.
-    Open,
+    OpenSession,
     /// Put, delete or compare-and-set. A delete has an empty value.
     Write {
-        origin: Origin,
-        action: Action,
+        origin: CommandOrigin,
+        action: WriteAction,
         key: Bytes,
         value: Bytes,
     },
     Get {
         key: Bytes,
     },
-    /// Read the keys in `from..to`. An empty `to` means no upper bound.
+    /// Read the keys in `from..to`. An empty `end_key` means no upper bound.
     Range {
-        from: Bytes,
-        to: Bytes,
-        limit: u32,
+        start_key: Bytes,
+        end_key: Bytes,
+        max_items: u32,
     },
     Status,
-    /// Transfer leadership to the member `to`.
-    Transfer {
+    /// Transfer leadership to the member `end_key`.
+    TransferLeadership {
         to: u64,
     },
     /// Get the membership from the leader.
-    Members,
+    GetMembership,
     /// Change the membership.
-    Change(Target),
+    ChangeMembership(TargetMembership),
     /// Get every member's client address, for a client that has only some of them.
-    Addresses,
+    GetAddresses,
 }
 
 /// An item returned by a range read.
@@ -80,7 +80,7 @@ pub struct Item {
 }
 
 /// Maximum number of member ids in one list.
-pub(crate) const MAX_IDS: usize = 1000;
+pub(crate) const MAX_MEMBER_IDS: usize = 1000;
 
 /// The encoded size of an item in bytes, excluding its key and value.
 const ITEM_HEADER_LEN: u64 = 30;
@@ -100,28 +100,28 @@ pub(crate) enum RejectReason {
     /// The request names a member that does not exist.
     NoSuchMember,
     /// The state machine could not decode the command.
-    Malformed,
+    MalformedCommand,
     /// The stored value fails to decompress.
-    Unreadable,
+    UnreadableValue,
     /// A membership change was rejected or abandoned.
-    Change(Refusal),
+    MembershipChange(MembershipRefusal),
 }
 
 impl RejectReason {
     const ALL: [RejectReason; 10] = [
         RejectReason::ValueTooLong,
         RejectReason::NoSuchMember,
-        RejectReason::Malformed,
-        RejectReason::Change(Refusal::Pending),
-        RejectReason::Change(Refusal::NoVoter),
-        RejectReason::Change(Refusal::Twice),
-        RejectReason::Change(Refusal::Stranger),
-        RejectReason::Change(Refusal::Behind),
-        RejectReason::Change(Refusal::Moved),
-        RejectReason::Unreadable,
+        RejectReason::MalformedCommand,
+        RejectReason::MembershipChange(MembershipRefusal::Pending),
+        RejectReason::MembershipChange(MembershipRefusal::NoVoter),
+        RejectReason::MembershipChange(MembershipRefusal::Twice),
+        RejectReason::MembershipChange(MembershipRefusal::Stranger),
+        RejectReason::MembershipChange(MembershipRefusal::Behind),
+        RejectReason::MembershipChange(MembershipRefusal::Moved),
+        RejectReason::UnreadableValue,
     ];
 
-    fn code(self) -> u8 {
+    fn wire_code(self) -> u8 {
         RejectReason::ALL
             .iter()
             .position(|reason| *reason == self)
@@ -129,15 +129,15 @@ impl RejectReason {
     }
 
     /// The message for users.
-    pub(crate) fn text(self) -> &'static str {
+    pub(crate) fn message(self) -> &'static str {
         match self {
             RejectReason::ValueTooLong => {
                 "refused: the value is longer than the node's `max_value`"
             }
             RejectReason::NoSuchMember => "refused: there is no such member",
-            RejectReason::Malformed => "refused: the command is malformed",
-            RejectReason::Unreadable => "refused: the stored value cannot be decompressed",
-            RejectReason::Change(why) => why.text(),
+            RejectReason::MalformedCommand => "refused: the command is malformed",
+            RejectReason::UnreadableValue => "refused: the stored value cannot be decompressed",
+            RejectReason::MembershipChange(why) => why.text(),
         }
     }
 }
@@ -150,11 +150,11 @@ pub(crate) enum Reply {
     },
     Value {
         version: u64,
-        client: u64,
-        op: u64,
+        client_id: u64,
+        op_id: u64,
         value: Bytes,
     },
-    Missing,
+    KeyNotFound,
     /// This node is not the leader, and the request had no effect. `leader` is 0 if unknown.
     Redirect {
         leader: u64,
@@ -169,30 +169,30 @@ pub(crate) enum Reply {
     OutcomeUnknown,
     Status {
         /// The id of the replying member.
-        me: u64,
+        member_id: u64,
         leader: u64,
-        index: u64,
-        hash: u64,
-        keys: u64,
+        applied_index: u64,
+        state_hash: u64,
+        key_count: u64,
     },
-    /// The key is at `version` instead of the expected one. Nothing was changed.
-    Mismatch {
-        version: u64,
+    /// The key is at `current_version` instead of the expected one. Nothing was changed.
+    VersionMismatch {
+        current_version: u64,
     },
     /// There is no such session. This attempt had no effect.
     NoSession,
     /// The session has already seen a later command. This attempt had no effect.
-    Stale,
-    Opened {
-        session: u64,
+    StaleSequence,
+    SessionOpened {
+        session_id: u64,
     },
-    /// The items of a range. `more` is set if the result was truncated.
-    Listing {
+    /// The items of a range. `has_more` is set if the result was truncated.
+    RangeItems {
         items: Vec<Item>,
-        more: bool,
+        has_more: bool,
     },
     /// The cluster's membership.
-    Members(Membership),
+    Membership(Membership),
     /// Each host's id and client address.
     Addresses(Vec<(u64, Bytes)>),
 }
@@ -206,67 +206,67 @@ pub(crate) fn encode_request(id: u64, request: &Request) -> Chunks {
         out.put_u64_le(id);
     };
     match request {
-        Request::Open => head(4),
+        Request::OpenSession => head(4),
         Request::Write { origin, action, key, value } => {
             head(match action {
-                Action::Put => 1,
-                Action::Delete => 5,
-                Action::CompareAndSet { .. } => 6,
+                WriteAction::Put => 1,
+                WriteAction::Delete => 5,
+                WriteAction::CompareAndSet { .. } => 6,
             });
             origin.encode(&mut out);
-            if let Action::CompareAndSet { expected } = action {
-                out.put_u64_le(*expected);
+            if let WriteAction::CompareAndSet { expected_version } = action {
+                out.put_u64_le(*expected_version);
             }
-            put_key(&mut out, key);
-            return seal(out, std::slice::from_ref(value));
+            encode_key(&mut out, key);
+            return build_frame_with_crc(out, std::slice::from_ref(value));
         }
         Request::Get { key } => {
             head(2);
-            put_key(&mut out, key);
+            encode_key(&mut out, key);
         }
-        Request::Range { from, to, limit } => {
+        Request::Range { start_key, end_key, max_items } => {
             head(7);
-            out.put_u32_le(*limit);
-            put_key(&mut out, from);
-            put_key(&mut out, to);
+            out.put_u32_le(*max_items);
+            encode_key(&mut out, start_key);
+            encode_key(&mut out, end_key);
         }
         Request::Status => head(3),
-        Request::Transfer { to } => {
+        Request::TransferLeadership { to } => {
             head(8);
             out.put_u64_le(*to);
         }
-        Request::Members => head(9),
-        Request::Addresses => head(11),
-        Request::Change(Target { voters, learners, catch_up, since }) => {
+        Request::GetMembership => head(9),
+        Request::GetAddresses => head(11),
+        Request::ChangeMembership(TargetMembership { voters, learners, catch_up, since }) => {
             head(10);
             out.put_u8(u8::from(*catch_up) | u8::from(since.is_some()) << 1);
             out.put_u64_le(since.unwrap_or(0));
-            put_ids(&mut out, voters);
-            put_ids(&mut out, learners);
+            encode_member_ids(&mut out, voters);
+            encode_member_ids(&mut out, learners);
         }
     }
-    seal(out, &[])
+    build_frame_with_crc(out, &[])
 }
 
-fn put_ids(out: &mut Vec<u8>, ids: &[u64]) {
-    assert!(ids.len() <= MAX_IDS, "{} members", ids.len());
+fn encode_member_ids(out: &mut Vec<u8>, ids: &[u64]) {
+    assert!(ids.len() <= MAX_MEMBER_IDS, "{} members", ids.len());
     out.put_u16_le(ids.len() as u16);
     ids.iter().for_each(|id| out.put_u64_le(*id));
 }
 
-fn take_ids(reader: &mut Reader<'_>) -> Option<Vec<u64>> {
-    let count = reader.array::<2>()?;
+fn decode_member_ids(reader: &mut RopeReader<'_>) -> Option<Vec<u64>> {
+    let count = reader.take_array::<2>()?;
     let count = usize::from(u16::from_le_bytes([count[0], count[1]]));
-    if count > MAX_IDS {
+    if count > MAX_MEMBER_IDS {
         return None;
     }
     let ids = reader.take(8 * count as u64)?;
-    let mut n = Numbers(&ids);
+    let mut n = LittleEndianReader(&ids);
     (0..count).map(|_| n.u64()).collect()
 }
 
-fn put_key(out: &mut Vec<u8>, key: &[u8]) {
-    assert!(key.len() <= MAX_KEY, "a key of {} bytes", key.len());
+fn encode_key(out: &mut Vec<u8>, key: &[u8]) {
+    assert!(key.len() <= MAX_KEY_LEN, "a key of {} bytes", key.len());
     out.put_u16_le(key.len() as u16);
     out.put_slice(key);
 }
@@ -276,10 +276,10 @@ const CRC_LEN: usize = 4;
 
 /// Builds a frame from `head` and `rest`, and writes the CRC into the bytes reserved at the start
 /// of `head`.
-fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
+fn build_frame_with_crc(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&head[CRC_LEN..]);
-    rest.iter().for_each(|part| host::crc::add(&mut crc, part));
+    rest.iter().for_each(|part| host::crc::update_checksum(&mut crc, part));
     head[..CRC_LEN].copy_from_slice(&crc.finalize().to_le_bytes());
     let mut frame = Chunks::from(head);
     rest.iter().for_each(|part| frame.push(part.clone()));
@@ -287,15 +287,15 @@ fn seal(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
 }
 
 /// Verifies the CRC, and returns a reader for the rest of the frame.
-fn unseal(frame: &Chunks) -> Option<Reader<'_>> {
-    let mut reader = Reader::new(frame);
-    let expected = Numbers(&reader.array::<CRC_LEN>()?).u32()?;
+fn verify_frame_crc(frame: &Chunks) -> Option<RopeReader<'_>> {
+    let mut reader = RopeReader::new(frame);
+    let expected = LittleEndianReader(&reader.take_array::<CRC_LEN>()?).u32()?;
     let mut crc = crc32fast::Hasher::new();
     let mut skip = CRC_LEN;
     for part in frame.parts() {
         let here = skip.min(part.len());
         if here == 0 {
-            host::crc::add(&mut crc, part)
+            host::crc::update_checksum(&mut crc, part)
         } else {
             crc.update(&part[here..])
         }
@@ -315,47 +315,47 @@ pub(crate) fn encode_reply(id: u64, reply: &Reply) -> Chunks {
     };
     match reply {
         Reply::Done { version } => head(1, &[*version]),
-        Reply::Value { version, client, op, value } => {
-            head(2, &[*version, *client, *op]);
-            return seal(out, std::slice::from_ref(value));
+        Reply::Value { version, client_id, op_id, value } => {
+            head(2, &[*version, *client_id, *op_id]);
+            return build_frame_with_crc(out, std::slice::from_ref(value));
         }
-        Reply::Missing => head(3, &[]),
+        Reply::KeyNotFound => head(3, &[]),
         Reply::Redirect { leader } => head(4, &[*leader]),
         Reply::Busy => head(5, &[]),
         Reply::Rejected { reason } => {
             head(6, &[]);
-            out.put_u8(reason.code());
+            out.put_u8(reason.wire_code());
         }
         Reply::OutcomeUnknown => head(7, &[]),
-        Reply::Status { me, leader, index, hash, keys } => {
-            head(8, &[*me, *leader, *index, *hash, *keys]);
+        Reply::Status { member_id, leader, applied_index, state_hash, key_count } => {
+            head(8, &[*member_id, *leader, *applied_index, *state_hash, *key_count]);
         }
-        Reply::Mismatch { version } => head(9, &[*version]),
+        Reply::VersionMismatch { current_version } => head(9, &[*current_version]),
         Reply::NoSession => head(10, &[]),
-        Reply::Stale => head(11, &[]),
-        Reply::Opened { session } => head(12, &[*session]),
-        Reply::Listing { items, more } => {
+        Reply::StaleSequence => head(11, &[]),
+        Reply::SessionOpened { session_id } => head(12, &[*session_id]),
+        Reply::RangeItems { items, has_more } => {
             head(13, &[]);
-            out.put_u8(u8::from(*more));
-            return with_items(out, items);
+            out.put_u8(u8::from(*has_more));
+            return build_range_frame(out, items);
         }
-        Reply::Members(Membership { index, voters, outgoing, learners }) => {
+        Reply::Membership(Membership { index, voters, outgoing, learners }) => {
             head(14, &[*index]);
-            [voters, outgoing, learners].iter().for_each(|ids| put_ids(&mut out, ids));
+            [voters, outgoing, learners].iter().for_each(|ids| encode_member_ids(&mut out, ids));
         }
         Reply::Addresses(all) => {
             head(15, &[]);
             out.put_u16_le(all.len() as u16);
             for (id, addr) in all {
                 out.put_u64_le(*id);
-                put_key(&mut out, addr);
+                encode_key(&mut out, addr);
             }
         }
     }
-    seal(out, &[])
+    build_frame_with_crc(out, &[])
 }
 
-fn with_items(mut head: Vec<u8>, items: &[Item]) -> Chunks {
+fn build_range_frame(mut head: Vec<u8>, items: &[Item]) -> Chunks {
     head.put_u32_le(items.len() as u32);
     let mut rest = Vec::with_capacity(2 * items.len());
     for item in items {
@@ -364,68 +364,83 @@ fn with_items(mut head: Vec<u8>, items: &[Item]) -> Chunks {
         out.put_u64_le(item.client);
         out.put_u64_le(item.op);
         out.put_u32_le(item.value.len() as u32);
-        put_key(&mut out, &item.key);
+        encode_key(&mut out, &item.key);
         rest.push(out.into());
         rest.push(item.value.clone());
     }
-    seal(head, &rest)
+    build_frame_with_crc(head, &rest)
 }
 
 /// Decodes a request and its id. Returns `None` if the frame is malformed.
 pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
-    let mut reader = unseal(frame)?;
-    let (kind, id) = take_header(&mut reader)?;
+    let mut reader = verify_frame_crc(frame)?;
+    let (kind, id) = decode_kind_and_id(&mut reader)?;
     let request = match kind {
-        1 | 5 | 6 => take_command(kind, &mut reader)?,
-        2 => Request::Get { key: take_key(&mut reader)? },
+        1 | 5 | 6 => decode_write_request(kind, &mut reader)?,
+        2 => Request::Get { key: decode_key(&mut reader)? },
         3 => Request::Status,
-        4 => Request::Open,
-        8 => Request::Transfer { to: Numbers(&reader.array::<8>()?).u64()? },
-        9 => Request::Members,
-        11 => Request::Addresses,
+        4 => Request::OpenSession,
+        8 => Request::TransferLeadership {
+            to: LittleEndianReader(&reader.take_array::<8>()?).u64()?,
+        },
+        9 => Request::GetMembership,
+        11 => Request::GetAddresses,
         10 => {
-            let flags = reader.array::<1>()?[0];
-            let index = Numbers(&reader.array::<8>()?).u64()?;
-            let voters = take_ids(&mut reader)?;
-            let learners = take_ids(&mut reader)?;
+            let flags = reader.take_array::<1>()?[0];
+            let index = LittleEndianReader(&reader.take_array::<8>()?).u64()?;
+            let voters = decode_member_ids(&mut reader)?;
+            let learners = decode_member_ids(&mut reader)?;
             if flags > 3 {
                 return None;
             }
             let since = (flags & 2 != 0).then_some(index);
-            Request::Change(Target { voters, learners, catch_up: flags & 1 != 0, since })
+            Request::ChangeMembership(TargetMembership {
+                voters,
+                learners,
+                catch_up: flags & 1 != 0,
+                since,
+            })
         }
         7 => {
-            let limit = Numbers(&reader.array::<4>()?).u32()?;
-            Request::Range { from: take_key(&mut reader)?, to: take_key(&mut reader)?, limit }
+            let max_items = LittleEndianReader(&reader.take_array::<4>()?).u32()?;
+            Request::Range {
+                start_key: decode_key(&mut reader)?,
+                end_key: decode_key(&mut reader)?,
+                max_items,
+            }
         }
         _ => return None,
     };
     (reader.left() == 0).then_some((id, request))
 }
 
-fn take_command(kind: u8, reader: &mut Reader<'_>) -> Option<Request> {
-    let origin = Origin::decode(&mut Numbers(&reader.array::<{ Origin::LEN }>()?))?;
+fn decode_write_request(kind: u8, reader: &mut RopeReader<'_>) -> Option<Request> {
+    let origin = CommandOrigin::decode(&mut LittleEndianReader(
+        &reader.take_array::<{ CommandOrigin::ENCODED_LEN }>()?,
+    ))?;
     let action = match kind {
-        1 => Action::Put,
-        5 => Action::Delete,
-        _ => Action::CompareAndSet { expected: Numbers(&reader.array::<8>()?).u64()? },
+        1 => WriteAction::Put,
+        5 => WriteAction::Delete,
+        _ => WriteAction::CompareAndSet {
+            expected_version: LittleEndianReader(&reader.take_array::<8>()?).u64()?,
+        },
     };
-    let key = take_key(reader)?;
+    let key = decode_key(reader)?;
     // A delete has no value, so bytes after its key make the frame invalid.
-    let value = reader.take(if action == Action::Delete { 0 } else { reader.left() })?;
+    let value = reader.take(if action == WriteAction::Delete { 0 } else { reader.left() })?;
     Some(Request::Write { origin, action, key, value })
 }
 
-fn take_header(reader: &mut Reader<'_>) -> Option<(u8, u64)> {
-    let head = reader.array::<9>()?;
-    let mut n = Numbers(&head);
+fn decode_kind_and_id(reader: &mut RopeReader<'_>) -> Option<(u8, u64)> {
+    let head = reader.take_array::<9>()?;
+    let mut n = LittleEndianReader(&head);
     Some((n.u8()?, n.u64()?))
 }
 
-fn take_key(reader: &mut Reader<'_>) -> Option<Bytes> {
-    let len = reader.array::<2>()?;
+fn decode_key(reader: &mut RopeReader<'_>) -> Option<Bytes> {
+    let len = reader.take_array::<2>()?;
     let len = u16::from_le_bytes([len[0], len[1]]);
-    if usize::from(len) > MAX_KEY {
+    if usize::from(len) > MAX_KEY_LEN {
         return None;
     }
     reader.take(u64::from(len))
@@ -433,8 +448,8 @@ fn take_key(reader: &mut Reader<'_>) -> Option<Bytes> {
 
 /// Decodes a reply and its request id. Returns `None` if the frame is malformed.
 pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
-    let mut reader = unseal(frame)?;
-    let (kind, id) = take_header(&mut reader)?;
+    let mut reader = verify_frame_crc(frame)?;
+    let (kind, id) = decode_kind_and_id(&mut reader)?;
     let count = match kind {
         1 | 4 | 9 | 12 | 14 => 1,
         2 => 3,
@@ -442,46 +457,46 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
         _ => 0,
     };
     let numbers = reader.take(8 * count)?;
-    let mut n = Numbers(&numbers);
+    let mut n = LittleEndianReader(&numbers);
     let mut next = || n.u64();
     let reply = match kind {
         1 => Reply::Done { version: next()? },
         2 => Reply::Value {
             version: next()?,
-            client: next()?,
-            op: next()?,
+            client_id: next()?,
+            op_id: next()?,
             value: reader.take(reader.left())?,
         },
-        3 => Reply::Missing,
+        3 => Reply::KeyNotFound,
         4 => Reply::Redirect { leader: next()? },
         5 => Reply::Busy,
         6 => {
-            let code = reader.array::<1>()?[0];
+            let code = reader.take_array::<1>()?[0];
             Reply::Rejected { reason: *RejectReason::ALL.get(usize::from(code))? }
         }
         7 => Reply::OutcomeUnknown,
         8 => Reply::Status {
-            me: next()?,
+            member_id: next()?,
             leader: next()?,
-            index: next()?,
-            hash: next()?,
-            keys: next()?,
+            applied_index: next()?,
+            state_hash: next()?,
+            key_count: next()?,
         },
-        9 => Reply::Mismatch { version: next()? },
+        9 => Reply::VersionMismatch { current_version: next()? },
         10 => Reply::NoSession,
-        11 => Reply::Stale,
-        12 => Reply::Opened { session: next()? },
-        13 => take_items(&mut reader)?,
-        14 => Reply::Members(Membership {
+        11 => Reply::StaleSequence,
+        12 => Reply::SessionOpened { session_id: next()? },
+        13 => decode_range_reply(&mut reader)?,
+        14 => Reply::Membership(Membership {
             index: next()?,
-            voters: take_ids(&mut reader)?,
-            outgoing: take_ids(&mut reader)?,
-            learners: take_ids(&mut reader)?,
+            voters: decode_member_ids(&mut reader)?,
+            outgoing: decode_member_ids(&mut reader)?,
+            learners: decode_member_ids(&mut reader)?,
         }),
         15 => {
-            let count = reader.array::<2>()?;
-            let one = |reader: &mut Reader<'_>| {
-                Some((Numbers(&reader.array::<8>()?).u64()?, take_key(reader)?))
+            let count = reader.take_array::<2>()?;
+            let one = |reader: &mut RopeReader<'_>| {
+                Some((LittleEndianReader(&reader.take_array::<8>()?).u64()?, decode_key(reader)?))
             };
             let all = 0..u16::from_le_bytes([count[0], count[1]]);
             Reply::Addresses(all.map(|_| one(&mut reader)).collect::<Option<_>>()?)
@@ -491,9 +506,9 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
     (reader.left() == 0).then_some((id, reply))
 }
 
-fn take_items(reader: &mut Reader<'_>) -> Option<Reply> {
-    let head = reader.array::<5>()?;
-    let mut n = Numbers(&head);
+fn decode_range_reply(reader: &mut RopeReader<'_>) -> Option<Reply> {
+    let head = reader.take_array::<5>()?;
+    let mut n = LittleEndianReader(&head);
     let more = n.u8()?;
     let count = n.u32()?;
     // Each item consumes at least its header, so an inflated count fails as soon as the input runs
@@ -501,15 +516,15 @@ fn take_items(reader: &mut Reader<'_>) -> Option<Reply> {
     let mut items = Vec::new();
     for _ in 0..count {
         let head = reader.take(ITEM_HEADER_LEN - 2)?;
-        let mut n = Numbers(&head);
+        let mut n = LittleEndianReader(&head);
         let version = n.u64()?;
         let client = n.u64()?;
         let op = n.u64()?;
         let len = n.u32()?;
-        let key = take_key(reader)?;
+        let key = decode_key(reader)?;
         items.push(Item { key, version, client, op, value: reader.take(len.into())? });
     }
-    (more <= 1).then_some(Reply::Listing { items, more: more == 1 })
+    (more <= 1).then_some(Reply::RangeItems { items, has_more: more == 1 })
 }
 
 #[cfg(test)]

@@ -11,28 +11,28 @@ use bytes::Bytes;
 use host::Members;
 use host::real::Machine;
 use raft_driver::{StateMachine, Stateless};
-use store::client::{Client, GetResult, Item, Listing, Outcome};
+use store::client::{Client, GetResult, Item, Outcome, RangeResult};
 
-use crate::nodes::{Node, TIMEOUT, boot, config, members, temp_dir};
+use crate::nodes::{RunningNode, TIMEOUT, boot_node, config_with, loopback_members, temp_dir};
 
 /// A single-node cluster, and a separate machine for its clients.
-struct Fixture {
-    node: Node,
+struct OneNodeCluster {
+    node: RunningNode,
     client_machine: Machine,
     members: Members,
     dir: PathBuf,
 }
 
-impl Fixture {
-    fn new(name: &str, settings: &[(&str, &str)]) -> Fixture {
+impl OneNodeCluster {
+    fn new(name: &str, settings: &[(&str, &str)]) -> OneNodeCluster {
         let dir = temp_dir(name);
-        let members = members(1);
-        let node = boot(&members, 1, &dir, &config(settings));
+        let members = loopback_members(1);
+        let node = boot_node(&members, 1, &dir, &config_with(settings));
         let client_machine = Machine::builder("client", dir.join("client")).start().unwrap();
-        Fixture { node, client_machine, members, dir }
+        OneNodeCluster { node, client_machine, members, dir }
     }
 
-    fn client(&self, id: u64) -> Client {
+    fn new_client(&self, id: u64) -> Client {
         Client::new(self.client_machine.host(), self.members.clone(), id)
     }
 
@@ -54,7 +54,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
 }
 
-fn version(outcome: Outcome) -> u64 {
+fn expect_ok_version(outcome: Outcome) -> u64 {
     match outcome {
         Outcome::Ok { version } => version,
         other => panic!("{other:?}"),
@@ -71,12 +71,14 @@ fn is_closed(conn: &mut TcpStream) -> bool {
 
 #[test]
 fn every_command_works() {
-    let fixture = Fixture::new("commands", &[("max_range", "1KB")]);
-    let mut client = fixture.client(7);
+    let fixture = OneNodeCluster::new("commands", &[("max_range", "1KB")]);
+    let mut client = fixture.new_client(7);
     block_on(async {
         let value = |fill: u8| Bytes::from(vec![fill; 400]);
         for (op, key) in ["a", "b", "c", "d"].into_iter().enumerate() {
-            version(client.put(key.as_bytes(), op as u64, value(op as u8), TIMEOUT).await);
+            expect_ok_version(
+                client.put(key.as_bytes(), op as u64, value(op as u8), TIMEOUT).await,
+            );
         }
         let found = client.get(b"b", TIMEOUT).await;
         let GetResult::Value { version: b, client: 7, op: 1, value: read } = found else {
@@ -85,18 +87,18 @@ fn every_command_works() {
         assert_eq!(read, value(1));
         let wrong = client.compare_and_set(b"b", 4, b + 1, value(4), TIMEOUT).await;
         assert_eq!(wrong, Outcome::Mismatch { version: b });
-        let newer = version(client.compare_and_set(b"b", 5, b, value(5), TIMEOUT).await);
+        let newer = expect_ok_version(client.compare_and_set(b"b", 5, b, value(5), TIMEOUT).await);
         assert!(newer > b);
-        let fresh = version(client.compare_and_set(b"e", 6, 0, value(6), TIMEOUT).await);
-        assert!(version(client.delete(b"e", 7, TIMEOUT).await) > fresh);
+        let fresh = expect_ok_version(client.compare_and_set(b"e", 6, 0, value(6), TIMEOUT).await);
+        assert!(expect_ok_version(client.delete(b"e", 7, TIMEOUT).await) > fresh);
         assert_eq!(client.get(b"e", TIMEOUT).await, GetResult::Missing);
 
-        let keys = |listing: Listing| match listing {
-            Listing::Items { items, more } => {
+        let keys = |listing: RangeResult| match listing {
+            RangeResult::Items { items, more } => {
                 let name = |item: Item| String::from_utf8(item.key.to_vec()).unwrap();
                 (items.into_iter().map(name).collect::<String>(), more)
             }
-            Listing::Fail(why) => panic!("{why}"),
+            RangeResult::Fail(why) => panic!("{why}"),
         };
         // Two 400-byte items fit within the `max_range` of 1 KB.
         assert_eq!(keys(client.range(b"", b"", 100, TIMEOUT).await), ("ab".into(), true));
@@ -106,7 +108,7 @@ fn every_command_works() {
         assert_eq!(keys(client.range(b"z", b"a", 1, TIMEOUT).await), (String::new(), false));
 
         assert_eq!(
-            client.transfer(1, TIMEOUT).await,
+            client.transfer_leadership(1, TIMEOUT).await,
             Outcome::Ok { version: 0 },
             "already the leader"
         );
@@ -116,7 +118,7 @@ fn every_command_works() {
                 "{outcome:?}"
             );
         };
-        assert_rejected(client.transfer(9, TIMEOUT).await, "no such member");
+        assert_rejected(client.transfer_leadership(9, TIMEOUT).await, "no such member");
         let long = client.put(b"a", 8, vec![0; 3_000_000].into(), TIMEOUT).await;
         assert_rejected(long, "max_value");
     });
@@ -126,13 +128,13 @@ fn every_command_works() {
 
 #[test]
 fn evicted_session_is_replaced() {
-    let fixture = Fixture::new("sessions", &[("max_sessions", "1")]);
-    let mut one = fixture.client(1);
-    let mut other = fixture.client(2);
+    let fixture = OneNodeCluster::new("sessions", &[("max_sessions", "1")]);
+    let mut one = fixture.new_client(1);
+    let mut other = fixture.new_client(2);
     block_on(async {
         for op in 0..5 {
-            version(one.put(b"one", op, Bytes::new(), TIMEOUT).await);
-            version(other.put(b"other", op, Bytes::new(), TIMEOUT).await);
+            expect_ok_version(one.put(b"one", op, Bytes::new(), TIMEOUT).await);
+            expect_ok_version(other.put(b"other", op, Bytes::new(), TIMEOUT).await);
         }
     });
     drop((one, other));
@@ -141,9 +143,9 @@ fn evicted_session_is_replaced() {
 
 #[test]
 fn garbage_closes_only_its_connection() {
-    let fixture = Fixture::new("garbage", &[]);
-    let mut client = fixture.client(1);
-    block_on(async { version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
+    let fixture = OneNodeCluster::new("garbage", &[]);
+    let mut client = fixture.new_client(1);
+    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
     // A frame that is not a request, and other length prefixes, the largest of which exceeds the
     // frame limit.
     for head in [[9_u8, 0, 0, 0], [0; 4], [0xff; 4], [0, 0, 0, 9]] {
@@ -166,24 +168,24 @@ fn garbage_closes_only_its_connection() {
 #[test]
 fn connections_are_limited_and_time_out_when_idle() {
     let settings = [("max_clients", "2"), ("idle_timeout", "300ms")];
-    let fixture = Fixture::new("bounds", &settings);
+    let fixture = OneNodeCluster::new("bounds", &settings);
     // Wait until the node serves clients.
-    let mut client = fixture.client(1);
-    block_on(async { version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
+    let mut client = fixture.new_client(1);
+    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
     drop(client);
     let mut connections: Vec<TcpStream> = (0..20).map(|_| fixture.connect_raw()).collect();
     // Most are closed immediately, and the accepted ones after the idle timeout.
     assert!(connections.iter_mut().all(is_closed));
-    let mut client = fixture.client(2);
-    block_on(async { version(client.put(b"k", 2, Bytes::new(), TIMEOUT).await) });
+    let mut client = fixture.new_client(2);
+    block_on(async { expect_ok_version(client.put(b"k", 2, Bytes::new(), TIMEOUT).await) });
     fixture.shutdown();
 }
 
 #[test]
 fn shutdown_closes_connections_after_their_replies() {
-    let fixture = Fixture::new("stop", &[]);
-    let mut client = fixture.client(1);
-    block_on(async { version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
+    let fixture = OneNodeCluster::new("stop", &[]);
+    let mut client = fixture.new_client(1);
+    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
     let mut silent = fixture.connect_raw();
     let members = fixture.members.clone();
     fixture.shutdown();
@@ -195,7 +197,7 @@ fn shutdown_closes_connections_after_their_replies() {
 #[test]
 fn command_from_a_later_version_stops_the_node() {
     let dir = temp_dir("later");
-    let members = Members { me: 1, ..members(1) };
+    let members = Members { me: 1, ..loopback_members(1) };
     let config = store::Config::default();
     let machine = || Machine::builder("n1", dir.join("n1")).start().unwrap();
     let node = machine();

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use host::real::Machine;
 use store::client::{Client, GetResult, Outcome};
 
-use crate::nodes::{Node, TIMEOUT, boot, config, members, temp_dir};
+use crate::nodes::{RunningNode, TIMEOUT, boot_node, config_with, loopback_members, temp_dir};
 
-async fn put(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
+async fn put_with_retries(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
     for _ in 0..10 {
         match client.put(key.as_bytes(), op, value.clone().into(), TIMEOUT).await {
             Outcome::Ok { .. } => return,
@@ -33,7 +33,7 @@ async fn assert_value(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
     }
 }
 
-async fn converge(client: &mut Client) {
+async fn wait_for_convergence(client: &mut Client) {
     let mut hashes = Vec::new();
     for _ in 0..400 {
         hashes.clear();
@@ -50,46 +50,47 @@ async fn converge(client: &mut Client) {
 }
 
 /// Writes, stops n2, keeps writing, restarts n2, and waits until all three nodes converge.
-fn scenario(name: &str, settings: &[(&str, &str)]) {
+fn run_restart_scenario(name: &str, settings: &[(&str, &str)]) {
     let dir = temp_dir(name);
-    let members = members(3);
-    let config = config(settings);
+    let members = loopback_members(3);
+    let config = config_with(settings);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let client_machine = Machine::builder("client", dir.join("client")).start().unwrap();
     runtime.block_on(async {
-        let mut nodes: Vec<Option<Node>> =
-            (1..=3).map(|id| Some(boot(&members, id, &dir, &config))).collect();
+        let mut nodes: Vec<Option<RunningNode>> =
+            (1..=3).map(|id| Some(boot_node(&members, id, &dir, &config))).collect();
         let mut client = Client::new(client_machine.host(), members.clone(), 7);
         let value = |i: u64| vec![i as u8; 1000 + 300 * i as usize];
         for i in 0..60 {
-            put(&mut client, &format!("key{}", i % 20), i, value(i)).await;
+            put_with_retries(&mut client, &format!("key{}", i % 20), i, value(i)).await;
         }
         nodes[1].take().unwrap().stop().await;
-        let syncs = || [0, 2].map(|at: usize| nodes[at].as_ref().unwrap().machine.syncs());
+        let syncs = || [0, 2].map(|at: usize| nodes[at].as_ref().unwrap().machine.fsync_count());
         for i in 60..120 {
             let before = syncs();
-            put(&mut client, &format!("key{}", i % 20), i, value(i)).await;
+            put_with_retries(&mut client, &format!("key{}", i % 20), i, value(i)).await;
             // The two remaining nodes are the quorum, so both must fsync before a write is
             // acknowledged.
             let after = syncs();
             assert!(after[0] > before[0] && after[1] > before[1], "{i}: {before:?}, {after:?}");
         }
-        nodes[1] = Some(boot(&members, 2, &dir, &config));
+        nodes[1] = Some(boot_node(&members, 2, &dir, &config));
         for i in 100..120 {
             assert_value(&mut client, &format!("key{}", i % 20), i, value(i)).await;
         }
-        converge(&mut client).await;
+        wait_for_convergence(&mut client).await;
         // Acknowledged writes survive a restart of all nodes.
         for node in &mut nodes {
             node.take().unwrap().stop().await;
         }
-        let nodes: Vec<Node> = (1..=3).map(|id| boot(&members, id, &dir, &config)).collect();
+        let nodes: Vec<RunningNode> =
+            (1..=3).map(|id| boot_node(&members, id, &dir, &config)).collect();
         for i in 100..120 {
             assert_value(&mut client, &format!("key{}", i % 20), i, value(i)).await;
         }
-        put(&mut client, "large", 999, vec![5; 1_900_000]).await;
+        put_with_retries(&mut client, "large", 999, vec![5; 1_900_000]).await;
         assert_value(&mut client, "large", 999, vec![5; 1_900_000]).await;
-        converge(&mut client).await;
+        wait_for_convergence(&mut client).await;
         for node in nodes {
             node.stop().await;
         }
@@ -100,16 +101,16 @@ fn scenario(name: &str, settings: &[(&str, &str)]) {
 
 #[test]
 fn acknowledged_writes_survive_restarts() {
-    scenario("stream", &[]);
+    run_restart_scenario("stream", &[]);
 }
 
 #[test]
 fn restarted_node_catches_up_from_a_snapshot() {
     let settings = [("snapshot_every", "10"), ("keep_entries", "2"), ("wal_segment", "64KiB")];
-    scenario("snapshot", &settings);
+    run_restart_scenario("snapshot", &settings);
 }
 
 #[test]
 fn request_response_transport_works() {
-    scenario("request", &[("transport", "request"), ("snapshot_phase", "equal")]);
+    run_restart_scenario("request", &[("transport", "request"), ("snapshot_phase", "equal")]);
 }

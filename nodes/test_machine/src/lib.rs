@@ -37,65 +37,65 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use host::backend::{
-    Backend, BoxFuture, Close, ConnId, Done, FileId, ListenerId, MemoryOp, Op, TaskId, ThreadId,
-    Ticket,
+    Backend, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput, TaskId,
+    ThreadId, Ticket,
 };
-use host::{Chunks, Class, Event, Host, Mono, OpenMode, TrySendError, Wall};
+use host::{Chunks, Event, Host, IoClass, Mono, OpenMode, TrySendError, Wall};
 
 #[derive(Clone, Default)]
 struct Inode {
-    bytes: Vec<u8>,
-    durable: Vec<u8>,
+    contents: Vec<u8>,
+    durable_contents: Vec<u8>,
 }
 
 #[derive(Clone, Default)]
-struct State {
+struct TestMachineState {
     inodes: Vec<Inode>,
-    names: BTreeMap<String, usize>,
+    dir_entries: BTreeMap<String, usize>,
     /// The directory as it was before each change since the last `sync_dir`, oldest first.
-    journal: Vec<BTreeMap<String, usize>>,
-    open: BTreeMap<FileId, usize>,
+    dir_undo_log: Vec<BTreeMap<String, usize>>,
+    open_files: BTreeMap<FileId, usize>,
     last_id: u64,
-    now: u64,
+    now_ns: u64,
     /// Whether time advances only by `set_now`, rather than by sleeping.
     clock_frozen: bool,
     free_space: u64,
     /// The disk space that each sleep frees, in bytes.
     freed_per_sleep: u64,
-    op_budget: u64,
+    disk_op_budget: u64,
     syncs_until_failure: u64,
     holds_syncs: bool,
     /// The largest allocation that succeeds, in bytes.
     max_allocation: u64,
     reservations: BTreeMap<u64, u64>,
     peak_reserved: u64,
-    collections: u64,
+    gc_count: u64,
     /// Messages from the peer that have not been received yet.
-    arriving: VecDeque<Chunks>,
-    boots: u64,
+    incoming_messages: VecDeque<Chunks>,
+    boot_count: u64,
     injected_bug: Option<&'static str>,
     /// The name and text of each emitted event.
     events: Vec<(String, String)>,
-    synced: Vec<String>,
+    synced_files: Vec<String>,
     /// The number of durable bytes that were overwritten in place.
-    overwritten: u64,
-    work: BTreeMap<&'static str, (u64, u64)>,
+    overwritten_bytes: u64,
+    cpu_work_by_kind: BTreeMap<&'static str, (u64, u64)>,
 }
 
-enum Outcome {
-    Ready(io::Result<Done>),
-    Held(Op),
-    Never,
+enum OpStatus {
+    Ready(io::Result<OpOutput>),
+    HeldSync(Op),
+    BlockedForever,
 }
 
 /// The fake machine. Clones share its state.
 #[derive(Clone)]
-pub struct TestMachine(Arc<Mutex<(State, BTreeMap<Ticket, Outcome>)>>);
+pub struct TestMachine(Arc<Mutex<(TestMachineState, BTreeMap<Ticket, OpStatus>)>>);
 
 /// Selects how much unsynced data survives a power loss. The numbers may have any size, and are
 /// reduced modulo the number of possibilities.
 #[derive(Clone, Copy, Debug)]
-pub struct Loss {
+pub struct PowerLoss {
     /// How many unsynced directory changes (creates, renames, unlinks) survive.
     pub names: u64,
     /// How many unsynced bytes of each file survive.
@@ -105,7 +105,7 @@ pub struct Loss {
 }
 
 /// A power loss that discards everything that was not fsynced.
-pub const LOSE_ALL: Loss = Loss { names: 0, bytes: 0, garbage: false };
+pub const LOSE_ALL: PowerLoss = PowerLoss { names: 0, bytes: 0, garbage: false };
 
 impl Default for TestMachine {
     fn default() -> TestMachine {
@@ -117,60 +117,90 @@ impl TestMachine {
     /// Creates a machine with an empty disk.
     pub fn new() -> TestMachine {
         let max_allocation = u64::MAX;
-        TestMachine::from_state(State { max_allocation, ..State::default() })
+        TestMachine::from_state(TestMachineState { max_allocation, ..TestMachineState::default() })
     }
 
     /// Creates a machine from `state`, with unlimited disk space, disk operations and successful
     /// fsyncs.
-    fn from_state(state: State) -> TestMachine {
+    fn from_state(state: TestMachineState) -> TestMachine {
         let unlimited = u64::MAX;
-        let state = State {
+        let state = TestMachineState {
             free_space: unlimited,
-            op_budget: unlimited,
+            disk_op_budget: unlimited,
             syncs_until_failure: unlimited,
             ..state
         };
         TestMachine(Arc::new(Mutex::new((state, BTreeMap::new()))))
     }
 
-    fn lock(&self) -> MutexGuard<'_, (State, BTreeMap<Ticket, Outcome>)> {
+    fn lock(&self) -> MutexGuard<'_, (TestMachineState, BTreeMap<Ticket, OpStatus>)> {
         self.0.lock().unwrap()
     }
 
-    fn with(&self, change: impl FnOnce(&mut State)) -> TestMachine {
+    fn with_state(&self, change: impl FnOnce(&mut TestMachineState)) -> TestMachine {
         change(&mut self.lock().0);
         self.clone()
     }
 
     /// Boots the machine and returns its `Host`.
-    pub fn host(&self) -> Host {
-        self.lock().0.boots += 1;
+    pub fn boot(&self) -> Host {
+        self.lock().0.boot_count += 1;
         Host::new(Arc::new(self.clone()))
     }
 
+    /// The released name of [`Self::boot`].
+    #[doc(hidden)]
+    pub fn host(&self) -> Host {
+        self.boot()
+    }
+
     /// Allows `budget` more disk operations, after which they block forever.
+    pub fn with_disk_op_budget(&self, budget: u64) -> TestMachine {
+        self.with_state(|state| state.disk_op_budget = budget)
+    }
+
+    /// The released name of [`Self::with_disk_op_budget`].
+    #[doc(hidden)]
     pub fn with_budget(&self, budget: u64) -> TestMachine {
-        self.with(|state| state.op_budget = budget)
+        self.with_disk_op_budget(budget)
     }
 
     /// Sets the free disk space to `free` bytes. Each sleep frees another `freed_per_sleep` bytes.
+    pub fn with_free_space(&self, free: u64, freed_per_sleep: u64) -> TestMachine {
+        self.with_state(|state| (state.free_space, state.freed_per_sleep) = (free, freed_per_sleep))
+    }
+
+    /// The released name of [`Self::with_free_space`].
+    #[doc(hidden)]
     pub fn with_room(&self, free: u64, freed_per_sleep: u64) -> TestMachine {
-        self.with(|state| (state.free_space, state.freed_per_sleep) = (free, freed_per_sleep))
+        self.with_free_space(free, freed_per_sleep)
     }
 
     /// Lets `count` more fsyncs succeed. The next one then fails once with `StorageFull`.
     pub fn with_good_syncs(&self, count: u64) -> TestMachine {
-        self.with(|state| state.syncs_until_failure = count)
+        self.with_state(|state| state.syncs_until_failure = count)
     }
 
     /// Makes memory reservations larger than `bytes` fail.
+    pub fn with_max_allocation(&self, bytes: u64) -> TestMachine {
+        self.with_state(|state| state.max_allocation = bytes)
+    }
+
+    /// The released name of [`Self::with_max_allocation`].
+    #[doc(hidden)]
     pub fn with_largest(&self, bytes: u64) -> TestMachine {
-        self.with(|state| state.max_allocation = bytes)
+        self.with_max_allocation(bytes)
     }
 
     /// Enables the injected bug `name`.
+    pub fn with_injected_bug(&self, name: &'static str) -> TestMachine {
+        self.with_state(|state| state.injected_bug = Some(name))
+    }
+
+    /// The released name of [`Self::with_injected_bug`].
+    #[doc(hidden)]
     pub fn with_plant(&self, name: &'static str) -> TestMachine {
-        self.with(|state| state.injected_bug = Some(name))
+        self.with_injected_bug(name)
     }
 
     /// While `hold` is true, fsyncs stay pending.
@@ -179,8 +209,14 @@ impl TestMachine {
     }
 
     /// Queues messages from the peer. Once they are consumed, receiving blocks forever.
+    pub fn queue_incoming(&self, frames: &[&Chunks]) {
+        self.lock().0.incoming_messages.extend(frames.iter().map(|frame| (*frame).clone()));
+    }
+
+    /// The released name of [`Self::queue_incoming`].
+    #[doc(hidden)]
     pub fn receives(&self, frames: &[&Chunks]) {
-        self.lock().0.arriving.extend(frames.iter().map(|frame| (*frame).clone()));
+        self.queue_incoming(frames)
     }
 
     /// Stops sleeps from advancing the clock, so that only `set_now` does.
@@ -196,28 +232,34 @@ impl TestMachine {
 
     /// Sets the monotonic clock, in nanoseconds.
     pub fn set_now(&self, now: u64) {
-        self.lock().0.now = now;
+        self.lock().0.now_ns = now;
     }
 
     /// Returns the machine as it is after a process crash or, if `power_loss` is set, after losing
     /// all unsynced data.
-    pub fn after(&self, power_loss: bool) -> TestMachine {
+    pub fn after_crash(&self, power_loss: bool) -> TestMachine {
         self.after_loss(power_loss.then_some(LOSE_ALL))
+    }
+
+    /// The released name of [`Self::after_crash`].
+    #[doc(hidden)]
+    pub fn after(&self, power_loss: bool) -> TestMachine {
+        self.after_crash(power_loss)
     }
 
     /// Returns the machine as it is after the power loss `loss`, or after a process crash if that
     /// is `None`.
-    pub fn after_loss(&self, loss: Option<Loss>) -> TestMachine {
+    pub fn after_loss(&self, loss: Option<PowerLoss>) -> TestMachine {
         let mut state = self.lock().0.clone();
-        (state.open, state.holds_syncs) = (BTreeMap::new(), false);
-        (state.events, state.synced) = (Vec::new(), Vec::new());
+        (state.open_files, state.holds_syncs) = (BTreeMap::new(), false);
+        (state.events, state.synced_files) = (Vec::new(), Vec::new());
         if let Some(loss) = loss {
-            let keep = loss.names as usize % (state.journal.len() + 1);
-            if let Some(names) = state.journal.get(keep) {
-                state.names = names.clone();
+            let keep = loss.names as usize % (state.dir_undo_log.len() + 1);
+            if let Some(names) = state.dir_undo_log.get(keep) {
+                state.dir_entries = names.clone();
             }
-            state.inodes.iter_mut().for_each(|inode| inode.lose(loss));
-            state.journal = Vec::new();
+            state.inodes.iter_mut().for_each(|inode| inode.apply_power_loss(loss));
+            state.dir_undo_log = Vec::new();
         }
         TestMachine::from_state(state)
     }
@@ -225,15 +267,25 @@ impl TestMachine {
     /// Returns the contents of all files, by name.
     pub fn files(&self) -> BTreeMap<String, Vec<u8>> {
         let state = &self.lock().0;
-        state.names.iter().map(|(n, i)| (n.clone(), state.inodes[*i].bytes.clone())).collect()
+        state
+            .dir_entries
+            .iter()
+            .map(|(n, i)| (n.clone(), state.inodes[*i].contents.clone()))
+            .collect()
     }
 
     /// Creates a durable file.
-    pub fn put(&self, name: &str, bytes: &[u8]) {
+    pub fn create_durable_file(&self, name: &str, bytes: &[u8]) {
         let state = &mut self.lock().0;
-        state.inodes.push(Inode { bytes: bytes.to_vec(), durable: bytes.to_vec() });
-        state.names.insert(name.to_string(), state.inodes.len() - 1);
-        state.journal.clear();
+        state.inodes.push(Inode { contents: bytes.to_vec(), durable_contents: bytes.to_vec() });
+        state.dir_entries.insert(name.to_string(), state.inodes.len() - 1);
+        state.dir_undo_log.clear();
+    }
+
+    /// The released name of [`Self::create_durable_file`].
+    #[doc(hidden)]
+    pub fn put(&self, name: &str, bytes: &[u8]) {
+        self.create_durable_file(name, bytes)
     }
 
     /// Returns the names of the emitted events, plus `aborted` for each aborted connection.
@@ -259,24 +311,36 @@ impl TestMachine {
     }
 
     /// Returns the names of the fsynced files, in order.
+    pub fn synced_files(&self) -> Vec<String> {
+        self.lock().0.synced_files.clone()
+    }
+
+    /// The released name of [`Self::synced_files`].
+    #[doc(hidden)]
     pub fn synced(&self) -> Vec<String> {
-        self.lock().0.synced.clone()
+        self.synced_files()
     }
 
     /// Returns how many durable bytes were overwritten in place.
-    pub fn overwritten(&self) -> u64 {
-        self.lock().0.overwritten
+    pub fn overwritten_bytes(&self) -> u64 {
+        self.lock().0.overwritten_bytes
     }
 
     /// Returns how often CPU work of this kind was charged, and its total bytes.
+    pub fn cpu_work(&self, kind: &'static str) -> (u64, u64) {
+        self.lock().0.cpu_work_by_kind.get(kind).copied().unwrap_or_default()
+    }
+
+    /// The released name of [`Self::cpu_work`].
+    #[doc(hidden)]
     pub fn work(&self, kind: &'static str) -> (u64, u64) {
-        self.lock().0.work.get(kind).copied().unwrap_or_default()
+        self.cpu_work(kind)
     }
 
     /// Returns the reserved bytes, their peak, and the number of garbage collections.
     pub fn memory_used(&self) -> (u64, u64, u64) {
         let state = &self.lock().0;
-        (state.reservations.values().sum(), state.peak_reserved, state.collections)
+        (state.reservations.values().sum(), state.peak_reserved, state.gc_count)
     }
 }
 
@@ -289,125 +353,126 @@ pub fn poll_once<T>(work: impl Future<Output = T>) -> Option<T> {
 }
 
 impl Inode {
-    fn lose(&mut self, loss: Loss) {
-        let durable_len = self.durable.len();
-        let len = self.bytes.len();
-        let is_append_only = self.bytes.starts_with(&self.durable);
+    fn apply_power_loss(&mut self, loss: PowerLoss) {
+        let durable_len = self.durable_contents.len();
+        let len = self.contents.len();
+        let is_append_only = self.contents.starts_with(&self.durable_contents);
         if is_append_only {
             let keep = durable_len + (loss.bytes % (len - durable_len + 1) as u64) as usize;
-            self.bytes.truncate(keep);
+            self.contents.truncate(keep);
             if loss.garbage {
                 let from = durable_len.max(keep.saturating_sub(7));
-                self.bytes[from..].iter_mut().for_each(|b| *b ^= 0x5a);
+                self.contents[from..].iter_mut().for_each(|b| *b ^= 0x5a);
             }
         } else if loss.bytes.is_multiple_of(2) {
-            self.bytes = self.durable.clone();
+            self.contents = self.durable_contents.clone();
         }
-        self.durable = self.bytes.clone();
+        self.durable_contents = self.contents.clone();
     }
 }
 
-impl State {
+impl TestMachineState {
     fn inode(&mut self, file: FileId) -> &mut Inode {
-        let inode = self.open[&file];
+        let inode = self.open_files[&file];
         &mut self.inodes[inode]
     }
 
-    fn journal_directory(&mut self) {
-        self.journal.push(self.names.clone());
+    fn record_dir_undo(&mut self) {
+        self.dir_undo_log.push(self.dir_entries.clone());
     }
 
-    fn open(&mut self, path: String, mode: OpenMode) -> io::Result<Done> {
-        let inode = match self.names.get(&path) {
+    fn open_file(&mut self, path: String, mode: OpenMode) -> io::Result<OpOutput> {
+        let inode = match self.dir_entries.get(&path) {
             Some(inode) => *inode,
             None if mode == OpenMode::Existing => return Err(ErrorKind::NotFound.into()),
             None => {
-                self.journal_directory();
+                self.record_dir_undo();
                 self.inodes.push(Inode::default());
-                self.names.insert(path, self.inodes.len() - 1);
+                self.dir_entries.insert(path, self.inodes.len() - 1);
                 self.inodes.len() - 1
             }
         };
         if mode == OpenMode::Fresh {
-            self.free_space = self.free_space.saturating_add(self.inodes[inode].bytes.len() as u64);
-            self.inodes[inode].bytes.clear();
+            self.free_space =
+                self.free_space.saturating_add(self.inodes[inode].contents.len() as u64);
+            self.inodes[inode].contents.clear();
         }
         self.last_id += 1;
-        self.open.insert(self.last_id, inode);
-        Ok(Done::File(self.last_id))
+        self.open_files.insert(self.last_id, inode);
+        Ok(OpOutput::File(self.last_id))
     }
 
-    fn append(&mut self, file: FileId, data: &Chunks) -> io::Result<Done> {
+    fn append(&mut self, file: FileId, data: &Chunks) -> io::Result<OpOutput> {
         self.free_space = self.free_space.checked_sub(data.len()).ok_or(ErrorKind::StorageFull)?;
         let inode = self.inode(file);
-        let at = inode.bytes.len() as u64;
-        inode.bytes.extend_from_slice(&data.to_bytes());
-        Ok(Done::Number(at))
+        let at = inode.contents.len() as u64;
+        inode.contents.extend_from_slice(&data.to_bytes());
+        Ok(OpOutput::Number(at))
     }
 
-    fn sync(&mut self, file: FileId) -> io::Result<Done> {
+    fn sync(&mut self, file: FileId) -> io::Result<OpOutput> {
         if self.syncs_until_failure == 0 {
             self.syncs_until_failure = u64::MAX;
             return Err(ErrorKind::StorageFull.into());
         }
         self.syncs_until_failure -= 1;
-        let inode = self.open[&file];
-        self.inodes[inode].durable = self.inodes[inode].bytes.clone();
-        let name = self.names.iter().find(|(_, i)| **i == inode);
-        self.synced.push(name.map_or_else(String::new, |(name, _)| name.clone()));
-        Ok(Done::Unit)
+        let inode = self.open_files[&file];
+        self.inodes[inode].durable_contents = self.inodes[inode].contents.clone();
+        let name = self.dir_entries.iter().find(|(_, i)| **i == inode);
+        self.synced_files.push(name.map_or_else(String::new, |(name, _)| name.clone()));
+        Ok(OpOutput::Unit)
     }
 
-    fn execute_disk_op(&mut self, op: Op) -> io::Result<Done> {
+    fn execute_disk_op(&mut self, op: Op) -> io::Result<OpOutput> {
         match op {
-            Op::Open { path, mode } => self.open(path, mode),
+            Op::Open { path, mode } => self.open_file(path, mode),
             Op::Append { file, data, .. } => self.append(file, &data),
             Op::ReadAt { file, offset, len } => {
-                let bytes = &self.inode(file).bytes;
+                let bytes = &self.inode(file).contents;
                 let end = (offset + len).min(bytes.len() as u64);
                 let begin = offset.min(end);
-                Ok(Done::Data(bytes[begin as usize..end as usize].to_vec().into()))
+                Ok(OpOutput::Data(bytes[begin as usize..end as usize].to_vec().into()))
             }
             Op::WriteAt { file, extents, .. } => {
                 for (at, data) in extents {
                     let at = at as usize;
                     let data = data.to_bytes();
-                    let durable = self.inode(file).durable.len();
-                    self.overwritten += durable.saturating_sub(at).min(data.len()) as u64;
-                    let bytes = &mut self.inode(file).bytes;
+                    let durable = self.inode(file).durable_contents.len();
+                    self.overwritten_bytes += durable.saturating_sub(at).min(data.len()) as u64;
+                    let bytes = &mut self.inode(file).contents;
                     bytes.resize(bytes.len().max(at + data.len()), 0);
                     bytes[at..at + data.len()].copy_from_slice(&data);
                 }
-                Ok(Done::Unit)
+                Ok(OpOutput::Unit)
             }
             Op::Sync { file, .. } => self.sync(file),
             Op::SyncDir => {
-                self.journal.clear();
-                Ok(Done::Unit)
+                self.dir_undo_log.clear();
+                Ok(OpOutput::Unit)
             }
             Op::Rename { from, to } => {
-                self.journal_directory();
-                let inode = self.names.remove(&from).ok_or(ErrorKind::NotFound)?;
-                self.names.insert(to, inode);
-                Ok(Done::Unit)
+                self.record_dir_undo();
+                let inode = self.dir_entries.remove(&from).ok_or(ErrorKind::NotFound)?;
+                self.dir_entries.insert(to, inode);
+                Ok(OpOutput::Unit)
             }
             Op::Remove { path } => {
-                self.journal_directory();
-                let inode = self.names.remove(&path).ok_or(ErrorKind::NotFound)?;
+                self.record_dir_undo();
+                let inode = self.dir_entries.remove(&path).ok_or(ErrorKind::NotFound)?;
                 self.free_space =
-                    self.free_space.saturating_add(self.inodes[inode].bytes.len() as u64);
-                Ok(Done::Unit)
+                    self.free_space.saturating_add(self.inodes[inode].contents.len() as u64);
+                Ok(OpOutput::Unit)
             }
             Op::List { prefix } => {
-                let names = self.names.keys().filter(|name| name.starts_with(&prefix));
-                Ok(Done::Names(names.cloned().collect()))
+                let names = self.dir_entries.keys().filter(|name| name.starts_with(&prefix));
+                Ok(OpOutput::Names(names.cloned().collect()))
             }
             Op::Truncate { file, len } => {
-                self.inode(file).bytes.resize(len as usize, 0);
-                Ok(Done::Unit)
+                self.inode(file).contents.resize(len as usize, 0);
+                Ok(OpOutput::Unit)
             }
-            Op::Len { file } => Ok(Done::Number(self.inode(file).bytes.len() as u64)),
-            Op::Space => Ok(Done::Number(self.free_space)),
+            Op::Len { file } => Ok(OpOutput::Number(self.inode(file).contents.len() as u64)),
+            Op::Space => Ok(OpOutput::Number(self.free_space)),
             other => panic!("{other:?} is not a disk operation"),
         }
     }
@@ -423,32 +488,34 @@ impl Backend for TestMachine {
         let state = &mut locked.0;
         let outcome = match op {
             Op::Hold { work, .. } => {
-                let sum = state.work.entry(work.kind).or_default();
+                let sum = state.cpu_work_by_kind.entry(work.kind).or_default();
                 *sum = (sum.0 + 1, sum.1 + work.bytes);
-                Outcome::Ready(Ok(Done::Unit))
+                OpStatus::Ready(Ok(OpOutput::Unit))
             }
-            Op::Block { .. } => Outcome::Never,
+            Op::Block { .. } => OpStatus::BlockedForever,
             Op::Collect => {
-                state.collections += 1;
-                Outcome::Ready(Ok(Done::Unit))
+                state.gc_count += 1;
+                OpStatus::Ready(Ok(OpOutput::Unit))
             }
-            Op::Listen { .. } => Outcome::Ready(Ok(Done::Number(0))),
-            Op::Dial { .. } => Outcome::Ready(Ok(Done::Conn(0, "n2".to_string()))),
-            Op::Recv { .. } => match state.arriving.pop_front() {
-                Some(frame) => Outcome::Ready(Ok(Done::Frame(Some(frame)))),
-                None => Outcome::Never,
+            Op::Listen { .. } => OpStatus::Ready(Ok(OpOutput::Number(0))),
+            Op::Dial { .. } => OpStatus::Ready(Ok(OpOutput::Conn(0, "n2".to_string()))),
+            Op::Recv { .. } => match state.incoming_messages.pop_front() {
+                Some(frame) => OpStatus::Ready(Ok(OpOutput::Frame(Some(frame)))),
+                None => OpStatus::BlockedForever,
             },
-            Op::Sleep { until } if state.clock_frozen && until.0 > state.now => Outcome::Never,
-            Op::Sleep { until } => {
-                state.now = until.0.max(state.now);
-                state.free_space = state.free_space.saturating_add(state.freed_per_sleep);
-                Outcome::Ready(Ok(Done::Unit))
+            Op::Sleep { until } if state.clock_frozen && until.0 > state.now_ns => {
+                OpStatus::BlockedForever
             }
-            _ if state.op_budget == 0 => Outcome::Never,
-            op @ Op::Sync { .. } if state.holds_syncs => Outcome::Held(op),
+            Op::Sleep { until } => {
+                state.now_ns = until.0.max(state.now_ns);
+                state.free_space = state.free_space.saturating_add(state.freed_per_sleep);
+                OpStatus::Ready(Ok(OpOutput::Unit))
+            }
+            _ if state.disk_op_budget == 0 => OpStatus::BlockedForever,
+            op @ Op::Sync { .. } if state.holds_syncs => OpStatus::HeldSync(op),
             op => {
-                state.op_budget -= 1;
-                Outcome::Ready(state.execute_disk_op(op))
+                state.disk_op_budget -= 1;
+                OpStatus::Ready(state.execute_disk_op(op))
             }
         };
         state.last_id += 1;
@@ -457,12 +524,12 @@ impl Backend for TestMachine {
         ticket
     }
 
-    fn poll(&self, ticket: Ticket, _: &mut Context<'_>) -> Poll<io::Result<Done>> {
+    fn poll(&self, ticket: Ticket, _: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
         let mut locked = self.lock();
         let holds = locked.0.holds_syncs;
         match locked.1.remove(&ticket) {
-            Some(Outcome::Ready(outcome)) => Poll::Ready(outcome),
-            Some(Outcome::Held(op)) if !holds => Poll::Ready(locked.0.execute_disk_op(op)),
+            Some(OpStatus::Ready(outcome)) => Poll::Ready(outcome),
+            Some(OpStatus::HeldSync(op)) if !holds => Poll::Ready(locked.0.execute_disk_op(op)),
             Some(pending) => {
                 locked.1.insert(ticket, pending);
                 Poll::Pending
@@ -474,7 +541,7 @@ impl Backend for TestMachine {
     fn forget(&self, _: Ticket) {}
 
     fn now(&self) -> Mono {
-        Mono(self.lock().0.now)
+        Mono(self.lock().0.now_ns)
     }
 
     fn wall(&self) -> Wall {
@@ -495,18 +562,18 @@ impl Backend for TestMachine {
 
     fn cancel(&self, _: TaskId) {}
 
-    fn try_send(&self, _: ConnId, _: Class, _: Chunks) -> Result<(), TrySendError> {
+    fn try_send(&self, _: ConnId, _: IoClass, _: Chunks) -> Result<(), TrySendError> {
         Err(TrySendError::Closed)
     }
 
-    fn close(&self, _: ConnId, how: Close) {
-        if how == Close::Abort {
+    fn close(&self, _: ConnId, how: CloseMode) {
+        if how == CloseMode::Abort {
             self.lock().0.events.push(("aborted".to_string(), "aborted".to_string()));
         }
     }
 
     fn close_file(&self, file: FileId) {
-        self.lock().0.open.remove(&file);
+        self.lock().0.open_files.remove(&file);
     }
 
     fn close_listener(&self, _: ListenerId) {}
@@ -514,7 +581,7 @@ impl Backend for TestMachine {
     fn draw_key(&self, _: &'static str, key: u64) -> [u8; 32] {
         let mut out = [7; 32];
         out[..8].copy_from_slice(&key.to_be_bytes());
-        out[8..16].copy_from_slice(&self.lock().0.boots.to_be_bytes());
+        out[8..16].copy_from_slice(&self.lock().0.boot_count.to_be_bytes());
         out
     }
 
@@ -550,5 +617,7 @@ impl Backend for TestMachine {
 // Released names.
 #[doc(hidden)]
 pub use self::LOSE_ALL as ALL;
+#[doc(hidden)]
+pub use self::PowerLoss as Loss;
 #[doc(hidden)]
 pub use self::poll_once as at_once;

@@ -17,24 +17,27 @@ use rustix::process::Signal;
 use store::client::{Client, GetResult, Outcome, Status};
 use tokio_real::runtime::Runtime;
 
-use crate::process::{Process, TIMEOUT, TestDir, address, exclusive, program, wait_for};
+use crate::process::{
+    ChildProcess, TestDir, WAIT_TIMEOUT, lock_out_other_tests, program_command,
+    unique_loopback_addr, wait_for,
+};
 
 /// Timeouts that are long enough for a busy two-core machine.
 const RELAXED_TIMEOUTS: &str = "heartbeat = \"100ms\"\nelection_timeout = \"500ms..1s\"\n";
 
 /// Runs the program with these arguments until it exits.
 pub fn run_program(arguments: &[&str]) -> Output {
-    program(arguments).output().unwrap()
+    program_command(arguments).output().unwrap()
 }
 
 /// Returns the value that `client` writes in operation `op`. It is unique, and long enough to fill
 /// log segments.
-pub fn value(client: u64, op: u64) -> Bytes {
+pub fn test_value(client: u64, op: u64) -> Bytes {
     format!("{client}/{op};").repeat(1 + (op as usize * 37) % 200).into()
 }
 
 /// The text that a node logs when it becomes leader.
-const BECAME_LEADER: &str = ": leader, term ";
+const BECAME_LEADER_TEXT: &str = ": leader, term ";
 
 /// Parses the term and the leader from a log line of node `id`, if it has them.
 fn parse_term_and_leader(id: u64, line: &str) -> Option<(u64, u64)> {
@@ -42,42 +45,42 @@ fn parse_term_and_leader(id: u64, line: &str) -> Option<(u64, u64)> {
         let rest = line.split_once(before)?.1;
         rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
     };
-    let leader = if line.contains(BECAME_LEADER) { id } else { number(": follows n")? };
+    let leader = if line.contains(BECAME_LEADER_TEXT) { id } else { number(": follows n")? };
     Some((number(", term ")?, leader))
 }
 
-pub struct Cluster {
-    nodes: Vec<Option<Process>>,
+pub struct ProcessCluster {
+    nodes: Vec<Option<ChildProcess>>,
     pub dir: TestDir,
     pub members: Members,
     pub runtime: Runtime,
     client_machine: Machine,
-    _exclusive: MutexGuard<'static, ()>,
+    _exclusive_guard: MutexGuard<'static, ()>,
 }
 
-impl Cluster {
+impl ProcessCluster {
     /// Starts three nodes and waits for a leader. `net` selects this test's part of the loopback
     /// network.
-    pub fn start(name: &str, net: u8, settings: &str) -> Cluster {
-        Cluster::start_with_size(3, name, net, settings)
+    pub fn start(name: &str, net: u8, settings: &str) -> ProcessCluster {
+        ProcessCluster::start_with_size(3, name, net, settings)
     }
 
     /// Starts `count` nodes and waits for a leader.
-    pub fn start_with_size(count: u64, name: &str, net: u8, settings: &str) -> Cluster {
-        let mut cluster = Cluster::prepare(count, name, net, settings);
-        cluster.ids().for_each(|id| cluster.boot(id));
-        cluster.leader();
+    pub fn start_with_size(count: u64, name: &str, net: u8, settings: &str) -> ProcessCluster {
+        let mut cluster = ProcessCluster::new_unstarted(count, name, net, settings);
+        cluster.node_ids().for_each(|id| cluster.boot_node(id));
+        cluster.wait_for_leader();
         cluster
     }
 
-    fn ids(&self) -> std::ops::RangeInclusive<u64> {
+    fn node_ids(&self) -> std::ops::RangeInclusive<u64> {
         1..=self.members.all.len() as u64
     }
 
-    fn prepare(count: u64, name: &str, net: u8, settings: &str) -> Cluster {
-        let _exclusive = exclusive();
+    fn new_unstarted(count: u64, name: &str, net: u8, settings: &str) -> ProcessCluster {
+        let _exclusive_guard = lock_out_other_tests();
         let dir = TestDir::new(name);
-        let addr = |port: u64| Addr(address(net, port));
+        let addr = |port: u64| Addr(unique_loopback_addr(net, port));
         let member = |id: u64| Member::new(id, addr(7000 + id), addr(8000 + id));
         let members = Members { me: 0, all: (1..=count).map(member).collect() };
         let table = |m: &Member| {
@@ -94,10 +97,10 @@ impl Cluster {
         let client_machine = Machine::diskless("outside").start().unwrap();
         let runtime = Runtime::new().unwrap();
         let nodes = (0..count).map(|_| None).collect();
-        Cluster { nodes, dir, members, runtime, client_machine, _exclusive }
+        ProcessCluster { nodes, dir, members, runtime, client_machine, _exclusive_guard }
     }
 
-    pub fn config(&self) -> String {
+    pub fn config_path(&self) -> String {
         self.dir.join("cluster.toml").display().to_string()
     }
 
@@ -106,13 +109,13 @@ impl Cluster {
     }
 
     /// Returns a node's log since the test began.
-    pub fn log(&self, id: u64) -> String {
-        self.dir.log(&format!("n{id}"))
+    pub fn read_log(&self, id: u64) -> String {
+        self.dir.read_log(&format!("n{id}"))
     }
 
     /// Returns all log lines about elections, from every boot so far.
-    pub fn elections(&self) -> Vec<String> {
-        let logs: Vec<String> = self.ids().map(|id| self.log(id)).collect();
+    pub fn election_log_lines(&self) -> Vec<String> {
+        let logs: Vec<String> = self.node_ids().map(|id| self.read_log(id)).collect();
         let lines = logs.iter().flat_map(|log| log.lines());
         let is_election_line =
             |line: &&str| line.contains(", term ") || line.contains("no leader for ");
@@ -123,48 +126,49 @@ impl Cluster {
     /// there is none.
     pub fn latest_term_and_leader(&self) -> (u64, u64) {
         let known = self
-            .ids()
-            .map(|id| self.log(id).lines().filter_map(|l| parse_term_and_leader(id, l)).max());
+            .node_ids()
+            .map(|id| self.read_log(id).lines().filter_map(|l| parse_term_and_leader(id, l)).max());
         known.flatten().max().unwrap_or((0, 0))
     }
 
     /// Returns whether the node's last election line shows it as leader, and no node has logged a
     /// later leader.
     pub fn is_leader_in_logs(&self, id: u64) -> bool {
-        let log = self.log(id);
+        let log = self.read_log(id);
         let last = log.lines().rfind(|line| line.contains(", term "));
         let last = last
-            .filter(|line| line.contains(BECAME_LEADER))
+            .filter(|line| line.contains(BECAME_LEADER_TEXT))
             .and_then(|line| parse_term_and_leader(id, line));
         last.is_some_and(|last| last == self.latest_term_and_leader())
     }
 
-    pub fn boot(&mut self, id: u64) {
-        let log = self.dir.log_file(&format!("n{id}"));
+    pub fn boot_node(&mut self, id: u64) {
+        let log = self.dir.log_path(&format!("n{id}"));
         let log = File::options().create(true).append(true).open(log).unwrap();
-        let mut node = program(&["store", "--config", &self.config(), "--me", &id.to_string()]);
+        let mut node =
+            program_command(&["store", "--config", &self.config_path(), "--me", &id.to_string()]);
         node.arg("--data").arg(self.data_dir(id)).env("WAVETANK_LOG", "wavetank=info,warn");
-        let node = Process::start(node.stdout(Stdio::null()).stderr(log));
+        let node = ChildProcess::start(node.stdout(Stdio::null()).stderr(log));
         let before = self.nodes[id as usize - 1].replace(node);
         assert!(before.is_none(), "n{id} is already running");
     }
 
     pub fn pid(&self, id: u64) -> u32 {
-        self.nodes[id as usize - 1].as_ref().expect("the node is running").id()
+        self.nodes[id as usize - 1].as_ref().expect("the node is running").pid()
     }
 
-    fn take_process(&mut self, id: u64) -> Process {
+    fn take_process(&mut self, id: u64) -> ChildProcess {
         self.nodes[id as usize - 1].take().expect("the node is running")
     }
 
     /// Kills a node with SIGKILL, so that it flushes and logs nothing.
-    pub fn kill(&mut self, id: u64) {
+    pub fn kill_node(&mut self, id: u64) {
         drop(self.take_process(id));
     }
 
     /// Stops a node with SIGTERM and returns its exit status.
-    pub fn stop(&mut self, id: u64) -> ExitStatus {
-        self.take_process(id).stop(Signal::TERM)
+    pub fn stop_node(&mut self, id: u64) -> ExitStatus {
+        self.take_process(id).signal_and_wait(Signal::TERM)
     }
 
     /// Waits for a node to exit by itself.
@@ -174,14 +178,15 @@ impl Cluster {
 
     /// Stops all running nodes in order of id, and asserts that each exits with 0.
     pub fn stop_all(&mut self) {
-        for id in self.ids().filter(|id| self.nodes[*id as usize - 1].is_some()).collect::<Vec<_>>()
+        for id in
+            self.node_ids().filter(|id| self.nodes[*id as usize - 1].is_some()).collect::<Vec<_>>()
         {
-            let status = self.stop(id);
+            let status = self.stop_node(id);
             assert_eq!(status.code(), Some(0), "n{id}: {status}");
         }
     }
 
-    pub fn client(&self, id: u64) -> Client {
+    pub fn new_client(&self, id: u64) -> Client {
         Client::new(self.client_machine.host(), self.members.clone(), id)
     }
 
@@ -189,20 +194,20 @@ impl Cluster {
     pub fn put_all(&self, client: &mut Client, ops: Range<u64>) {
         for op in ops {
             let key = format!("{}/{op:08}", client.id());
-            let value = value(client.id(), op);
-            let put = self.runtime.block_on(client.put(key.as_bytes(), op, value, TIMEOUT));
+            let value = test_value(client.id(), op);
+            let put = self.runtime.block_on(client.put(key.as_bytes(), op, value, WAIT_TIMEOUT));
             assert!(matches!(put, Outcome::Ok { .. }), "{key}: {put:?}");
         }
     }
 
     /// Asserts that the values that client `writer` wrote in `ops` can be read back.
-    pub fn expect_all(&self, writer: u64, ops: Range<u64>) {
-        let mut client = self.client(0);
+    pub fn assert_all_readable(&self, writer: u64, ops: Range<u64>) {
+        let mut client = self.new_client(0);
         for op in ops {
             let key = format!("{writer}/{op:08}");
-            match self.runtime.block_on(client.get(key.as_bytes(), TIMEOUT)) {
+            match self.runtime.block_on(client.get(key.as_bytes(), WAIT_TIMEOUT)) {
                 GetResult::Value { value: found, .. } => {
-                    assert_eq!(found, value(writer, op), "{key}")
+                    assert_eq!(found, test_value(writer, op), "{key}")
                 }
                 other => panic!("{key}: {other:?}"),
             }
@@ -211,19 +216,19 @@ impl Cluster {
 
     /// Returns each node's status, or `None` if it does not respond.
     pub fn statuses(&self) -> Vec<Option<Status>> {
-        let mut client = self.client(0);
+        let mut client = self.new_client(0);
         let mut status = |id| self.runtime.block_on(client.status(id, Duration::from_secs(2)));
-        self.ids().map(&mut status).collect()
+        self.node_ids().map(&mut status).collect()
     }
 
     /// Waits for a node that at least two nodes, itself included, report as the leader.
-    pub fn leader(&self) -> u64 {
+    pub fn wait_for_leader(&self) -> u64 {
         wait_for("a leader", || {
             let statuses = self.statuses();
             let supporters = |id: u64| statuses.iter().flatten().filter(|s| s.leader == id).count();
             let reports_itself =
                 |id: &u64| statuses[*id as usize - 1].is_some_and(|s| s.leader == *id);
-            self.ids().filter(reports_itself).find(|id| supporters(*id) >= 2)
+            self.node_ids().filter(reports_itself).find(|id| supporters(*id) >= 2)
         })
     }
 

@@ -14,29 +14,29 @@ use host::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The timeout for any wait in a test; far longer than normally needed.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Excludes other tests until the guard is dropped. Tests that start processes would compete for CPUs and the
 /// disk, and some share addresses. A `Cluster` holds the guard itself.
-pub fn exclusive() -> MutexGuard<'static, ()> {
-    static LOCK: Mutex<()> = Mutex::new(());
-    LOCK.lock()
+pub fn lock_out_other_tests() -> MutexGuard<'static, ()> {
+    static EXCLUSIVE_TEST_LOCK: Mutex<()> = Mutex::new(());
+    EXCLUSIVE_TEST_LOCK.lock()
 }
 
-/// Calls `poll` until it returns a value. Panics after `TIMEOUT`.
+/// Calls `poll` until it returns a value. Panics after `WAIT_TIMEOUT`.
 pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(found) = poll() {
             return found;
         }
-        assert!(start.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
 /// Builds a command that runs the program with these arguments.
-pub fn program(args: &[&str]) -> Command {
+pub fn program_command(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_wavetank-node"));
     command.args(args).env_remove("WAVETANK_LOG").stdin(Stdio::null());
     command
@@ -44,7 +44,7 @@ pub fn program(args: &[&str]) -> Command {
 
 /// Returns a loopback address that is unique to this process. `net` selects the test's part of the
 /// loopback network.
-pub fn address(net: u8, port: u64) -> String {
+pub fn unique_loopback_addr(net: u8, port: u64) -> String {
     let pid = std::process::id();
     format!("127.{net}.{}.{}:{port}", pid >> 8 & 0xff, pid & 0xff)
 }
@@ -63,11 +63,11 @@ impl TestDir {
     }
 
     /// Returns the log of the node `name` since the test began.
-    pub fn log(&self, name: &str) -> String {
-        std::fs::read_to_string(self.log_file(name)).unwrap_or_default()
+    pub fn read_log(&self, name: &str) -> String {
+        std::fs::read_to_string(self.log_path(name)).unwrap_or_default()
     }
 
-    pub fn log_file(&self, name: &str) -> PathBuf {
+    pub fn log_path(&self, name: &str) -> PathBuf {
         self.join(format!("{name}.log"))
     }
 }
@@ -91,7 +91,7 @@ impl Drop for TestDir {
             files.map(|entry| entry.path()).filter(|p| p.extension().is_some_and(|e| e == "log"))
         {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
-            let log = self.log(&name);
+            let log = self.read_log(&name);
             let from = log.char_indices().rev().nth(3000).map_or(0, |(at, _)| at);
             eprintln!("-- {name}\n{}", &log[from..]);
         }
@@ -99,21 +99,21 @@ impl Drop for TestDir {
 }
 
 /// A running process. Dropping it sends SIGKILL, so that it flushes and logs nothing.
-pub struct Process(Child);
+pub struct ChildProcess(Child);
 
-impl Drop for Process {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-impl Process {
-    pub fn start(command: &mut Command) -> Process {
-        Process(command.spawn().unwrap())
+impl ChildProcess {
+    pub fn start(command: &mut Command) -> ChildProcess {
+        ChildProcess(command.spawn().unwrap())
     }
 
-    pub fn id(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.0.id()
     }
 
@@ -123,14 +123,14 @@ impl Process {
     }
 
     /// Sends a signal and returns the exit status.
-    pub fn stop(self, signal: Signal) -> ExitStatus {
+    pub fn signal_and_wait(self, signal: Signal) -> ExitStatus {
         kill_process(Pid::from_child(&self.0), signal).unwrap();
         self.wait_for_exit()
     }
 }
 
 /// Returns the value of a field in `/proc/PID/status`, such as `VmRSS`, in kB.
-pub fn memory(pid: u32, line: &str) -> u64 {
+pub fn proc_status_kb(pid: u32, line: &str) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = text.lines().find_map(|l| l.strip_prefix(line)?.strip_prefix(':')).unwrap();
     line.split_whitespace().next().unwrap().parse().unwrap()

@@ -28,10 +28,10 @@ use seed::registry::{Boot, Definition, Registry, node};
 /// Returns a registry of all built-in code, without scenarios, studies or profiles.
 pub fn registry() -> Registry {
     Registry {
-        nodes: nodes(),
-        workloads: workloads::words(),
+        nodes: node_definitions(),
+        workloads: workloads::definitions(),
         faults: faults::words(),
-        checks: checks::words(),
+        checks: checks::definitions(),
         calibrations: broker::CALIBRATIONS.to_vec(),
         measures: checks::measures(),
         ..Registry::default()
@@ -54,43 +54,47 @@ const BROKER_CHECKS: &[&str] = &[
     "leader_within(10s)",
 ];
 
-fn nodes() -> Vec<Definition<Boot>> {
+fn node_definitions() -> Vec<Definition<Boot>> {
     vec![
         node(
             "broker",
             "A Kafka-compatible broker with partitioned, replicated logs.",
             broker::PLANTS,
-            broker::EVENTS,
+            broker::EVENT_NAMES,
             broker::Config::validate,
             broker::run,
         )
-        .promising(BROKER_CHECKS),
+        .with_default_checks(BROKER_CHECKS),
         node(
             "elector",
             "A Raft node that only elects a leader; it has no state machine and no client port.",
-            elector::PLANTS,
-            elector::EVENTS,
+            elector::INJECTED_BUGS,
+            elector::EVENT_NAMES,
             elector::Config::validate,
             elector::run,
         )
-        .promising(&["election_safety", "one_vote_per_term", "leader_within(10s)"]),
+        .with_default_checks(&[
+            "election_safety",
+            "one_vote_per_term",
+            "leader_within(10s)",
+        ]),
         node(
             "grid",
             "A partitioned table with page memory, checkpoints and leases (simulation only).",
-            grid::PLANTS,
-            grid::EVENTS,
+            grid::INJECTED_BUGS,
+            grid::EVENT_NAMES,
             grid::Config::validate,
             grid::run,
         )
-        .fitting(grid::Config::fits)
-        .promising(&[
+        .with_host_count_validator(grid::Config::validate_host_count)
+        .with_default_checks(&[
             "state_machine_safety",
             "lease_exclusive",
             "rows_readable",
             "index_consistent",
         ])
         // Lease expiry is a wall-clock time.
-        .dated(),
+        .with_wall_clock_events(),
         node(
             "program",
             "Any unmodified program: runs a command on each host.",
@@ -99,19 +103,19 @@ fn nodes() -> Vec<Definition<Boot>> {
             programs::Config::validate,
             programs::node,
         )
-        .promising(&["linearizable"])
+        .with_default_checks(&["linearizable"])
         .with_duration_jitter("25%")
         // A program may print or store the date.
-        .dated(),
+        .with_wall_clock_events(),
         node(
             "store",
             "A configuration store replicated by one Raft group; it stores values of up to 2 MB.",
-            store::PLANTS,
-            store::EVENTS,
+            store::INJECTED_BUGS,
+            store::EVENT_NAMES,
             store::Config::validate,
             store::run,
         )
-        .promising(&[
+        .with_default_checks(&[
             "election_safety",
             "log_matching",
             "leader_completeness",

@@ -24,26 +24,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::PartitionId;
 use broker::event::{BrokerEvent, RecordEvent};
-use seed::check::{Check, Conclusion, Excused, Fact, Finding, View};
+use seed::check::{Check, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent};
 use seed::event::KernelEvent;
-use seed::evidence::{Evidence, MistakeKind};
+use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
 use crate::broker::candidates::LeaderCandidates;
 use crate::broker::offsets_unique_and_gapless::partition_of;
-use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk, history_reset};
-use crate::broker::runs::{RangeMap, RangeSet, Run};
-use crate::common::entry::always;
+use crate::broker::partition::{
+    PerPartition, detect_history_reset, get_or_default, has_corrupted_disk,
+};
+use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
+use crate::common::entry::always_check;
 use crate::common::phase::starts_phase;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "every record acknowledged with acks=all can be read back after all brokers lose power \
      simultaneously; with `unclean` in parentheses, even after an unclean leader election; with \
      `harmed`, also after a leader whose disk a fault had corrupted",
-    make,
+    make_check,
 );
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let (unclean, corrupted) = match argument {
         None => (false, false),
         Some("unclean") => (true, false),
@@ -55,14 +57,14 @@ fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
         }
     };
     Ok(Box::new(AckedNeverLost {
-        checks_unclean: unclean,
-        checks_corrupted: corrupted,
+        fails_on_unclean_loss: unclean,
+        fails_on_corruption_loss: corrupted,
         ..AckedNeverLost::default()
     }))
 }
 
 /// The record numbers that were read back, by producing client.
-type ReadBack = BTreeMap<u64, RangeSet>;
+type ReadBackRecords = BTreeMap<u64, RangeSet>;
 
 /// The client id that a reader reports for records whose contents differ from what was sent.
 const CORRUPT_RECORD_CLIENT: u64 = u64::MAX;
@@ -78,24 +80,24 @@ struct ClientRecords {
 
 /// The records sent to one partition, and the progress of reading them back.
 #[derive(Default)]
-struct Partition {
-    clients: BTreeMap<u64, ClientRecords>,
+struct PartitionRecords {
+    records_by_client: BTreeMap<u64, ClientRecords>,
     /// The records read back so far, by the reader's host.
-    read_by_host: BTreeMap<usize, ReadBack>,
+    read_by_host: BTreeMap<usize, ReadBackRecords>,
     /// The highest log start offset of any replica. Earlier records may have been deleted.
-    log_start: i64,
+    max_log_start: i64,
     /// Whether the partition was read to its end or reported as unreadable.
     is_read_finished: bool,
     /// The reason why acknowledged records may be missing without a violation, if there is one.
-    excuse: Option<&'static str>,
+    loss_excuse: Option<&'static str>,
     /// The largest number of missing records that was excused, and the reason.
-    excused_loss: (u64, &'static str),
-    candidates: LeaderCandidates,
+    max_excused_loss: (u64, &'static str),
+    leader_candidates: LeaderCandidates,
     /// The largest number of acknowledged records that a single reader found.
-    max_found: u64,
+    max_acked_found: u64,
 }
 
-impl Partition {
+impl PartitionRecords {
     fn on_records_read(
         &mut self,
         reader: usize,
@@ -107,7 +109,7 @@ impl Partition {
             return Err(format!("the record at {first} is not what was sent"));
         }
         let empty = ClientRecords::default();
-        let records = self.clients.get(&client).unwrap_or(&empty);
+        let records = self.records_by_client.get(&client).unwrap_or(&empty);
         if let Some(record) = records.sent.first_missing(first, count) {
             return Err(format!(
                 "record {record} of client {client} was read back, but was never sent"
@@ -125,46 +127,54 @@ impl Partition {
 
     /// Returns the first acknowledged record at or after offset `start` that is not in `back`, as
     /// (client, record number).
-    fn first_lost(&self, back: &ReadBack, start: u64) -> Option<(u64, u64)> {
-        self.clients.iter().find_map(|(client, records)| {
-            let lost = records.acked.missing_from(back.get(client), start).0;
+    fn first_lost(&self, back: &ReadBackRecords, start: u64) -> Option<(u64, u64)> {
+        self.records_by_client.iter().find_map(|(client, records)| {
+            let lost = records.acked.keys_missing_from(back.get(client), start).0;
             lost.map(|record| (*client, record))
         })
     }
 
     /// Counts the acknowledged records at or after offset `start` that are not in `back`.
-    fn count_lost(&self, back: &ReadBack, start: u64) -> u64 {
-        let clients = self.clients.iter();
-        clients.map(|(client, records)| records.acked.missing_from(back.get(client), start).1).sum()
+    fn count_lost(&self, back: &ReadBackRecords, start: u64) -> u64 {
+        let clients = self.records_by_client.iter();
+        clients
+            .map(|(client, records)| records.acked.keys_missing_from(back.get(client), start).1)
+            .sum()
     }
 
     /// Counts the records acknowledged with acks=all.
     fn count_acked(&self) -> u64 {
-        self.count_lost(&ReadBack::new(), 0)
+        self.count_lost(&ReadBackRecords::new(), 0)
     }
 
     fn on_read_finished(&mut self, reader: usize, start: i64) -> Result<(), String> {
         self.is_read_finished = true;
         let back = self.read_by_host.remove(&reader).unwrap_or_default();
-        self.max_found = self.max_found.max(self.count_acked() - self.count_lost(&back, 0));
+        self.max_acked_found =
+            self.max_acked_found.max(self.count_acked() - self.count_lost(&back, 0));
         self.check_for_loss(&back, start, "is missing")
     }
 
     /// Fails on the first lost record at or after offset `start`, unless the partition is excused.
-    fn check_for_loss(&mut self, back: &ReadBack, start: i64, symptom: &str) -> Result<(), String> {
-        let start = start.min(self.log_start).max(0) as u64;
+    fn check_for_loss(
+        &mut self,
+        back: &ReadBackRecords,
+        start: i64,
+        symptom: &str,
+    ) -> Result<(), String> {
+        let start = start.min(self.max_log_start).max(0) as u64;
         let Some((client, record)) = self.first_lost(back, start) else { return Ok(()) };
-        let Some(why) = self.excuse else {
+        let Some(why) = self.loss_excuse else {
             return Err(format!("record {record} of client {client}, acknowledged, {symptom}"));
         };
-        self.excuse_loss(back, start, why);
+        self.record_excused_loss(back, start, why);
         Ok(())
     }
 
-    fn excuse_loss(&mut self, back: &ReadBack, start: u64, why: &'static str) {
+    fn record_excused_loss(&mut self, back: &ReadBackRecords, start: u64, why: &'static str) {
         let lost = self.count_lost(back, start);
-        if lost > self.excused_loss.0 {
-            self.excused_loss = (lost, why);
+        if lost > self.max_excused_loss.0 {
+            self.max_excused_loss = (lost, why);
         }
     }
 
@@ -172,26 +182,35 @@ impl Partition {
     /// was never attempted.
     fn excuse_unrecovered(&mut self) {
         self.is_read_finished = true;
-        self.excuse_loss(&BTreeMap::new(), self.log_start as u64, "the cluster had not recovered");
+        self.record_excused_loss(
+            &BTreeMap::new(),
+            self.max_log_start as u64,
+            "the cluster had not recovered",
+        );
     }
 
     /// Treats the partition as unreadable. Fails if it has acknowledged records and no excuse.
     fn check_unreadable(&mut self) -> Result<(), String> {
-        self.check_for_loss(&BTreeMap::new(), self.log_start, "cannot be read")
+        self.check_for_loss(&BTreeMap::new(), self.max_log_start, "cannot be read")
     }
 
     fn on_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
         match event {
             RecordEvent::Sent { client, first, count, .. } => {
-                self.clients.entry(*client).or_default().sent.add(*first, *count);
+                self.records_by_client.entry(*client).or_default().sent.add(*first, *count);
             }
             RecordEvent::Told { client, first, count, offset, acks: -1, .. } => {
-                let run = Run { first: *first, len: *count, first_value: *offset as u64, tag: () };
+                let run = RangeRun {
+                    first_key: *first,
+                    len: *count,
+                    first_value: *offset as u64,
+                    tag: (),
+                };
                 // If these records were acknowledged earlier at another offset, that entry stays.
-                let _ = self.clients.entry(*client).or_default().acked.insert(run);
+                let _ = self.records_by_client.entry(*client).or_default().acked.insert(run);
             }
             RecordEvent::Failed { client, first, count, unknown: false, .. } => {
-                self.clients.entry(*client).or_default().failed.add(*first, *count);
+                self.records_by_client.entry(*client).or_default().failed.add(*first, *count);
             }
             RecordEvent::Read { client, first, count, back: true, .. } => {
                 return self.on_records_read(host, *client, *first, *count);
@@ -210,15 +229,15 @@ impl Partition {
 /// Tracks the acknowledged records of every partition.
 #[derive(Default)]
 struct AckedNeverLost {
-    partitions: PerPartition<Partition>,
+    partitions: PerPartition<PartitionRecords>,
     /// Whether the read-back phase has begun.
     is_reading_back: bool,
     /// Whether records lost through an unclean leader are violations.
-    checks_unclean: bool,
+    fails_on_unclean_loss: bool,
     /// Whether records lost through a leader with a corrupted disk are violations.
-    checks_corrupted: bool,
+    fails_on_corruption_loss: bool,
     /// The brokers that the controller has fenced.
-    fenced: BTreeSet<i32>,
+    fenced_brokers: BTreeSet<i32>,
     /// A partition with acknowledged records that no client finished reading, and was not excused.
     unread_partition: Option<PartitionId>,
 }
@@ -227,11 +246,11 @@ impl AckedNeverLost {
     fn on_client_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), Finding> {
         let place = partition_of(event);
         let result = get_or_default(&mut self.partitions, place).on_record_event(host, event);
-        result.map_err(|why| Finding::at(host, format!("{place}: {why}")))
+        result.map_err(|why| Finding::on_host(host, format!("{place}: {why}")))
     }
 
     /// Returns the first partition with unexcused records for which no reader reported a result.
-    fn first_unread(&mut self) -> Option<PartitionId> {
+    fn first_unread_partition(&mut self) -> Option<PartitionId> {
         let unread =
             self.partitions.iter_mut().filter(|(_, partition)| !partition.is_read_finished);
         unread
@@ -243,33 +262,36 @@ impl AckedNeverLost {
 impl Check for AckedNeverLost {
     hears!(KernelEvent, BrokerEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get::<RecordEvent>() {
             if let RecordEvent::ReadAllFailed { place } = event {
                 let partition = get_or_default(&mut self.partitions, place);
-                if view.overdue() {
+                if view.is_recovery_overdue() {
                     partition.excuse_unrecovered();
                     return Ok(());
                 }
-                if partition.candidates.may_all_refuse(|host| view.refused(host)) {
+                if partition
+                    .leader_candidates
+                    .may_whole_isr_refuse(|host| view.has_refused_to_serve(host))
+                {
                     partition
-                        .excuse
+                        .loss_excuse
                         .get_or_insert("all in-sync replicas refuse to serve from corrupted disks");
                 }
             }
             return self.on_client_event(fact.host, event);
         }
         self.is_reading_back |= starts_phase(fact, "read_back_begins");
-        if let Some((place, _)) = history_reset(fact, view) {
+        if let Some((place, _)) = detect_history_reset(fact, view) {
             let (is_checked, why) = match fact.get() {
                 Some(BrokerEvent::Deleted { .. }) => (false, "its topic was deleted"),
                 _ if has_corrupted_disk(view, fact.host) => {
-                    (self.checks_corrupted, "a fault had corrupted the disk of a leader")
+                    (self.fails_on_corruption_loss, "a fault had corrupted the disk of a leader")
                 }
-                _ => (self.checks_unclean, "an out-of-sync replica became leader"),
+                _ => (self.fails_on_unclean_loss, "an out-of-sync replica became leader"),
             };
             if !is_checked {
-                get_or_default(&mut self.partitions, place).excuse.get_or_insert(why);
+                get_or_default(&mut self.partitions, place).loss_excuse.get_or_insert(why);
             }
         }
         match fact.get() {
@@ -277,20 +299,20 @@ impl Check for AckedNeverLost {
                 BrokerEvent::LogStarts { place, start }
                 | BrokerEvent::LogOpened { place, start: start @ 1.., .. },
             ) => {
-                let log_start = &mut get_or_default(&mut self.partitions, place).log_start;
+                let log_start = &mut get_or_default(&mut self.partitions, place).max_log_start;
                 *log_start = (*log_start).max(*start);
             }
             Some(BrokerEvent::Fenced { broker }) => {
-                let already_fenced = !self.fenced.insert(*broker);
+                let already_fenced = !self.fenced_brokers.insert(*broker);
                 for partition in self.partitions.values_mut() {
-                    partition.candidates.on_fenced(*broker, already_fenced);
+                    partition.leader_candidates.on_fenced(*broker, already_fenced);
                 }
             }
             Some(BrokerEvent::Unfenced { broker }) => {
-                self.fenced.remove(broker);
+                self.fenced_brokers.remove(broker);
             }
             Some(BrokerEvent::Registered { .. }) => {
-                self.fenced.remove(&(fact.host as i32 + 1));
+                self.fenced_brokers.remove(&(fact.host as i32 + 1));
             }
             _ => {}
         }
@@ -301,48 +323,50 @@ impl Check for AckedNeverLost {
             | BrokerEvent::IsrAsked { place, .. }),
         ) = fact.get()
         {
-            get_or_default(&mut self.partitions, place).candidates.observe(event, &self.fenced);
+            get_or_default(&mut self.partitions, place)
+                .leader_candidates
+                .observe(event, &self.fenced_brokers);
         }
         Ok(())
     }
 
-    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
         if !self.is_reading_back {
             return Conclusion::Holds;
         }
-        if view.overdue() {
+        if view.is_recovery_overdue() {
             let unread =
                 self.partitions.values_mut().filter(|partition| !partition.is_read_finished);
-            unread.for_each(Partition::excuse_unrecovered);
+            unread.for_each(PartitionRecords::excuse_unrecovered);
             return Conclusion::Holds;
         }
-        self.unread_partition = self.first_unread();
+        self.unread_partition = self.first_unread_partition();
         Conclusion::Holds
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        let acked = self.partitions.values().map(Partition::count_acked).sum();
-        let found = self.partitions.values().map(|partition| partition.max_found).sum();
-        let evidence = Evidence::default()
-            .count(acked, "records acknowledged with acks=all")
-            .count(found, "records read back");
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        let acked = self.partitions.values().map(PartitionRecords::count_acked).sum();
+        let found = self.partitions.values().map(|partition| partition.max_acked_found).sum();
+        let evidence = CheckEvidence::default()
+            .with_count(acked, "records acknowledged with acks=all")
+            .with_count(found, "records read back");
         let Some(place) = &self.unread_partition else { return evidence };
         let text = format!("{place} has acknowledged records, but no client read it back");
-        evidence.mistake(MistakeKind::NoReadBack, text)
+        evidence.with_test_mistake(TestMistakeKind::NoReadBack, text)
     }
 
-    fn excused(&self) -> Option<Excused> {
-        let describe = |(place, p): (&PartitionId, &Partition)| {
-            let (count, why) = p.excused_loss;
+    fn excused(&self) -> Option<ExcusedViolations> {
+        let describe = |(place, p): (&PartitionId, &PartitionRecords)| {
+            let (count, why) = p.max_excused_loss;
             (count > 0).then(|| format!("{count} in {place}, because {why}"))
         };
         let places: Vec<String> = self.partitions.iter().filter_map(describe).collect();
-        let count = self.partitions.values().map(|p| p.excused_loss.0).sum();
+        let count = self.partitions.values().map(|p| p.max_excused_loss.0).sum();
         let text = format!(
             "acknowledged records were not read back, but are excused: {}",
             places.join("; ")
         );
-        Some(Excused { name: "records_excused", count, text })
+        Some(ExcusedViolations { name: "records_excused", count, text })
     }
 
     fn reads_back(&self) -> bool {
@@ -353,16 +377,16 @@ impl Check for AckedNeverLost {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::place;
+    use crate::broker::in_sync::tests::test_partition;
 
     #[test]
     fn accepts_only_known_arguments() {
-        assert!(make(Some("unclean")).is_ok() && make(Some("harmed")).is_ok());
-        assert!(make(Some("clean")).is_err());
+        assert!(make_check(Some("unclean")).is_ok() && make_check(Some("harmed")).is_ok());
+        assert!(make_check(Some("clean")).is_err());
     }
 
-    fn sent(client: u64, first: u64, count: u64) -> RecordEvent {
-        let place = place();
+    fn sent_event(client: u64, first: u64, count: u64) -> RecordEvent {
+        let place = test_partition();
         let acks = -1;
         let idempotent = true;
         let since_ns = 0;
@@ -370,95 +394,103 @@ mod tests {
     }
 
     fn ack_event(client: u64, first: u64, count: u64, acks: i16) -> RecordEvent {
-        let place = place();
+        let place = test_partition();
         let offset = -1;
         let attempts = 1;
         RecordEvent::Told { place, client, first, count, offset, acks, attempts }
     }
 
-    fn failed(client: u64, first: u64, unknown: bool) -> RecordEvent {
-        let place = place();
+    fn failed_event(client: u64, first: u64, unknown: bool) -> RecordEvent {
+        let place = test_partition();
         let count = 1;
         let code = 0;
         let attempts = 1;
         RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
     }
 
-    fn read_back(client: u64, first: u64, count: u64) -> RecordEvent {
-        let place = place();
+    fn read_back_event(client: u64, first: u64, count: u64) -> RecordEvent {
+        let place = test_partition();
         let offset = 0;
         let watermark = 0;
         let back = true;
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
     }
 
-    fn read_all() -> RecordEvent {
-        RecordEvent::ReadAll { place: place(), start: 0, end: 9 }
+    fn read_all_event() -> RecordEvent {
+        RecordEvent::ReadAll { place: test_partition(), start: 0, end: 9 }
     }
 
-    fn read_failed() -> RecordEvent {
-        RecordEvent::ReadAllFailed { place: place() }
+    fn read_failed_event() -> RecordEvent {
+        RecordEvent::ReadAllFailed { place: test_partition() }
     }
 
     /// Client 7 sent records 0..20. Records 0..10 were acknowledged with acks=all and 10..15 with
     /// acks=1. The outcome of 15 is unknown, and 16 definitely failed. Client 8's record 3 was
     /// acknowledged with acks=all.
-    fn fixture() -> AckedNeverLost {
+    fn check_with_sent_records() -> AckedNeverLost {
         let mut check = AckedNeverLost::default();
         let events = [
-            sent(7, 0, 20),
+            sent_event(7, 0, 20),
             ack_event(7, 0, 6, -1),
             ack_event(7, 6, 4, -1),
             ack_event(7, 10, 5, 1),
-            failed(7, 15, true),
-            failed(7, 16, false),
-            sent(8, 3, 1),
+            failed_event(7, 15, true),
+            failed_event(7, 16, false),
+            sent_event(8, 3, 1),
             ack_event(8, 3, 1, -1),
         ];
         events.iter().for_each(|event| check.on_client_event(9, event).unwrap());
         check
     }
 
-    fn after_fixture(events: &[RecordEvent]) -> Result<(), String> {
-        let mut check = fixture();
+    fn run_check_after_setup(events: &[RecordEvent]) -> Result<(), String> {
+        let mut check = check_with_sent_records();
         let result = events.iter().try_for_each(|event| check.on_client_event(9, event));
         result.map_err(|finding| finding.text)
     }
 
     #[test]
     fn passes_if_all_acked_records_are_read_back() {
-        after_fixture(&[read_back(7, 0, 10), read_back(8, 3, 1), read_all()]).unwrap();
-        after_fixture(&[
-            read_back(8, 3, 1),
-            read_back(7, 4, 12),
-            read_back(7, 0, 5),
-            read_back(7, 17, 3),
-            read_all(),
+        run_check_after_setup(&[
+            read_back_event(7, 0, 10),
+            read_back_event(8, 3, 1),
+            read_all_event(),
+        ])
+        .unwrap();
+        run_check_after_setup(&[
+            read_back_event(8, 3, 1),
+            read_back_event(7, 4, 12),
+            read_back_event(7, 0, 5),
+            read_back_event(7, 17, 3),
+            read_all_event(),
         ])
         .unwrap();
     }
 
     #[test]
     fn missing_record_is_a_violation() {
-        let hole = after_fixture(&[
-            read_back(7, 0, 4),
-            read_back(7, 5, 5),
-            read_back(8, 3, 1),
-            read_all(),
+        let hole = run_check_after_setup(&[
+            read_back_event(7, 0, 4),
+            read_back_event(7, 5, 5),
+            read_back_event(8, 3, 1),
+            read_all_event(),
         ])
         .unwrap_err();
         assert_eq!(hole, "t-0: record 4 of client 7, acknowledged, is missing");
-        let other = after_fixture(&[read_back(7, 0, 10), read_all()]).unwrap_err();
+        let other =
+            run_check_after_setup(&[read_back_event(7, 0, 10), read_all_event()]).unwrap_err();
         assert_eq!(other, "t-0: record 3 of client 8, acknowledged, is missing");
-        assert!(after_fixture(&[read_failed()]).unwrap_err().ends_with("cannot be read"));
+        assert!(
+            run_check_after_setup(&[read_failed_event()]).unwrap_err().ends_with("cannot be read")
+        );
     }
 
     #[test]
     fn records_before_log_start_are_not_lost() {
         let run = |deleted, start, first| {
             let mut check = AckedNeverLost::default();
-            get_or_default(&mut check.partitions, &place()).log_start = deleted;
-            let place = place();
+            get_or_default(&mut check.partitions, &test_partition()).max_log_start = deleted;
+            let place = test_partition();
             let client = 7;
             let count = 10;
             let offset = 20;
@@ -467,7 +499,8 @@ mod tests {
             let all = RecordEvent::ReadAll { place: place.clone(), start, end: 30 };
             let acked_event =
                 RecordEvent::Told { place, client, first: 0, count, offset, acks, attempts };
-            let events = [sent(7, 0, 10), acked_event, read_back(7, first, 10 - first), all];
+            let events =
+                [sent_event(7, 0, 10), acked_event, read_back_event(7, first, 10 - first), all];
             events.iter().try_for_each(|event| check.on_client_event(9, event)).is_ok()
         };
         assert!(run(24, 24, 4) && run(30, 24, 4), "record 0 is at offset 20");
@@ -476,29 +509,33 @@ mod tests {
 
     #[test]
     fn every_reader_must_find_all_records() {
-        let mut check = fixture();
-        for event in [read_back(7, 0, 10), read_back(8, 3, 1), read_all()] {
+        let mut check = check_with_sent_records();
+        for event in [read_back_event(7, 0, 10), read_back_event(8, 3, 1), read_all_event()] {
             check.on_client_event(9, &event).unwrap();
         }
-        check.on_client_event(10, &read_back(8, 3, 1)).unwrap();
-        assert!(check.on_client_event(10, &read_all()).is_err());
+        check.on_client_event(10, &read_back_event(8, 3, 1)).unwrap();
+        assert!(check.on_client_event(10, &read_all_event()).is_err());
     }
 
     #[test]
     fn unsent_corrupt_or_failed_record_is_a_violation() {
         assert!(
-            after_fixture(&[read_back(7, 18, 3)])
+            run_check_after_setup(&[read_back_event(7, 18, 3)])
                 .unwrap_err()
                 .contains("record 20 of client 7 was read back")
         );
-        assert!(after_fixture(&[read_back(6, 0, 1)]).unwrap_err().contains("was never sent"));
         assert!(
-            after_fixture(&[read_back(CORRUPT_RECORD_CLIENT, 4, 1)])
+            run_check_after_setup(&[read_back_event(6, 0, 1)])
+                .unwrap_err()
+                .contains("was never sent")
+        );
+        assert!(
+            run_check_after_setup(&[read_back_event(CORRUPT_RECORD_CLIENT, 4, 1)])
                 .unwrap_err()
                 .ends_with("4 is not what was sent")
         );
         assert!(
-            after_fixture(&[read_back(7, 14, 3)])
+            run_check_after_setup(&[read_back_event(7, 14, 3)])
                 .unwrap_err()
                 .ends_with("had been reported as failed")
         );
@@ -506,11 +543,11 @@ mod tests {
 
     #[test]
     fn excused_partition_counts_its_lost_records() {
-        let mut check = fixture();
+        let mut check = check_with_sent_records();
         assert_eq!(check.excused().map(|e| e.count), Some(0));
-        get_or_default(&mut check.partitions, &place()).excuse = Some("of this test");
-        check.on_client_event(9, &read_back(7, 0, 8)).unwrap();
-        check.on_client_event(9, &read_all()).unwrap();
+        get_or_default(&mut check.partitions, &test_partition()).loss_excuse = Some("of this test");
+        check.on_client_event(9, &read_back_event(7, 0, 8)).unwrap();
+        check.on_client_event(9, &read_all_event()).unwrap();
         let excused = check.excused().expect("the check always reports a count");
         assert_eq!(
             (excused.name, excused.count),
@@ -522,31 +559,31 @@ mod tests {
             "{}",
             excused.text
         );
-        check.on_client_event(9, &read_failed()).unwrap();
+        check.on_client_event(9, &read_failed_event()).unwrap();
         assert_eq!(check.excused().map(|e| e.count), Some(11), "the whole partition is unreadable");
         assert!(
-            check.on_client_event(9, &read_back(6, 0, 1)).is_err(),
+            check.on_client_event(9, &read_back_event(6, 0, 1)).is_err(),
             "an unsent record is never excused"
         );
     }
 
     #[test]
     fn records_of_unrecovered_cluster_are_excused() {
-        let mut check = fixture();
-        get_or_default(&mut check.partitions, &place()).excuse_unrecovered();
+        let mut check = check_with_sent_records();
+        get_or_default(&mut check.partitions, &test_partition()).excuse_unrecovered();
         let excused = check.excused().expect("the check always reports a count");
         assert_eq!(excused.count, 11);
         assert!(excused.text.ends_with("11 in t-0, because the cluster had not recovered"));
-        let lost = check.on_client_event(9, &read_all()).unwrap_err();
+        let lost = check.on_client_event(9, &read_all_event()).unwrap_err();
         assert!(lost.text.ends_with("is missing"), "a completed read is still checked");
     }
 
     #[test]
     fn unread_partition_is_detected() {
-        let mut check = fixture();
-        assert_eq!(check.first_unread(), Some(place()));
-        let _ = check.on_client_event(9, &read_failed());
-        assert!(check.first_unread().is_none());
-        assert!(AckedNeverLost::default().first_unread().is_none());
+        let mut check = check_with_sent_records();
+        assert_eq!(check.first_unread_partition(), Some(test_partition()));
+        let _ = check.on_client_event(9, &read_failed_event());
+        assert!(check.first_unread_partition().is_none());
+        assert!(AckedNeverLost::default().first_unread_partition().is_none());
     }
 }

@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 use crate::common::phase::{ends_load, starts_phase};
-use crate::common::statistics::{quantiles, rate};
+use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures brokers: backpressure_refusals (batches rejected because the group commit queue \
      was busy or full); waits_expired (produce requests that timed out waiting for replicas); \
      watermark_note_p50, watermark_note_p99 (time that a request waited for a high watermark to \
@@ -26,14 +26,14 @@ pub const WORD: CheckDefinition = metric_group(
      recovery_time (longest time from a restart to serving clients); recovery_batches (most \
      batches read during a restart); index_lock_busy (batches not indexed because the index was \
      locked)",
-    without_argument::<BrokerMetrics>,
+    make_without_argument::<BrokerMetrics>,
 );
 
 /// A broker process that has started but does not serve clients yet.
 #[derive(Clone, Copy)]
-struct Boot {
-    at: Time,
-    is_first: bool,
+struct PendingBoot {
+    started_at: Time,
+    is_first_boot: bool,
     batches_read: u64,
 }
 
@@ -41,16 +41,16 @@ struct Boot {
 struct BrokerMetrics {
     has_brokers: bool,
     backpressure_refusals: u64,
-    waits_expired: u64,
-    lock_busy: u64,
-    watermark_waits: Vec<Time>,
-    boots: BTreeMap<usize, Boot>,
-    recovery_time: Option<Time>,
-    recovery_batches: Option<u64>,
+    replica_wait_timeouts: u64,
+    index_lock_busy_count: u64,
+    watermark_wait_times: Vec<Time>,
+    pending_boots: BTreeMap<usize, PendingBoot>,
+    max_recovery_time: Option<Time>,
+    max_recovery_batches: Option<u64>,
     /// The start time of the load phase, and each node's count of spawned tasks at that time.
-    load_start: Option<(Time, Vec<u64>)>,
+    tasks_at_load_start: Option<(Time, Vec<u64>)>,
     /// The duration of the load phase, and the most tasks that one node spawned during it.
-    spawned: Option<(Time, u64)>,
+    spawns_during_load: Option<(Time, u64)>,
 }
 
 impl BrokerMetrics {
@@ -61,11 +61,11 @@ impl BrokerMetrics {
                 self.backpressure_refusals +=
                     u64::from(matches!(*why, "queue_busy" | "queue_full"));
             }
-            BrokerEvent::WaitExpired { .. } => self.waits_expired += 1,
-            BrokerEvent::IndexLockBusy { .. } => self.lock_busy += 1,
-            BrokerEvent::WatermarkNoted { ns, .. } => self.watermark_waits.push(*ns),
+            BrokerEvent::WaitExpired { .. } => self.replica_wait_timeouts += 1,
+            BrokerEvent::IndexLockBusy { .. } => self.index_lock_busy_count += 1,
+            BrokerEvent::WatermarkNoted { ns, .. } => self.watermark_wait_times.push(*ns),
             BrokerEvent::LogOpened { read, .. } => {
-                if let Some(boot) = self.boots.get_mut(&host) {
+                if let Some(boot) = self.pending_boots.get_mut(&host) {
                     boot.batches_read += read;
                 }
             }
@@ -74,24 +74,26 @@ impl BrokerMetrics {
         }
     }
 
-    fn on_boot(&mut self, host: usize, at: Time, boot: u32) {
-        self.boots.insert(host, Boot { at, is_first: boot == 1, batches_read: 0 });
+    fn on_boot(&mut self, host: usize, started_at: Time, boot: u32) {
+        self.pending_boots
+            .insert(host, PendingBoot { started_at, is_first_boot: boot == 1, batches_read: 0 });
     }
 
     fn on_serving(&mut self, host: usize, at: Time) {
-        if let Some(boot) = self.boots.remove(&host).filter(|boot| !boot.is_first) {
-            self.recovery_time = self.recovery_time.max(Some(at - boot.at));
-            self.recovery_batches = self.recovery_batches.max(Some(boot.batches_read));
+        if let Some(boot) = self.pending_boots.remove(&host).filter(|boot| !boot.is_first_boot) {
+            self.max_recovery_time = self.max_recovery_time.max(Some(at - boot.started_at));
+            self.max_recovery_batches = self.max_recovery_batches.max(Some(boot.batches_read));
         }
     }
 
     /// Records each node's count of spawned tasks at the start or the end of the load phase.
     fn record_task_counts(&mut self, at: Time, tasks: Vec<u64>) {
-        match &self.load_start {
-            None => self.load_start = Some((at, tasks)),
+        match &self.tasks_at_load_start {
+            None => self.tasks_at_load_start = Some((at, tasks)),
             Some((began, before)) => {
                 let max = tasks.iter().zip(before).map(|(now, then)| now - then).max();
-                self.spawned = self.spawned.or(Some((at - began, max.unwrap_or(0))));
+                self.spawns_during_load =
+                    self.spawns_during_load.or(Some((at - began, max.unwrap_or(0))));
             }
         }
     }
@@ -102,17 +104,21 @@ impl BrokerMetrics {
         }
         let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            metric("backpressure_refusals", self.backpressure_refusals, Unit::Count),
-            metric("waits_expired", self.waits_expired, Unit::Count),
-            metric("index_lock_busy", self.lock_busy, Unit::Count),
+            metric("backpressure_refusals", self.backpressure_refusals, MetricUnit::Count),
+            metric("waits_expired", self.replica_wait_timeouts, MetricUnit::Count),
+            metric("index_lock_busy", self.index_lock_busy_count, MetricUnit::Count),
         ];
         let wanted = [("watermark_note_p50", 500), ("watermark_note_p99", 990)];
-        out.extend(quantiles(&self.watermark_waits, &wanted));
-        let spawns = self.spawned.map(|(lasted, spawned)| rate(spawned, lasted));
-        out.extend(spawns.map(|value| metric("spawns_per_second", value, Unit::Rate)));
-        out.extend(self.recovery_time.map(|value| metric("recovery_time", value, Unit::Time)));
+        out.extend(quantile_metrics(&self.watermark_wait_times, &wanted));
+        let spawns =
+            self.spawns_during_load.map(|(lasted, spawned)| milli_rate_per_second(spawned, lasted));
+        out.extend(spawns.map(|value| metric("spawns_per_second", value, MetricUnit::Rate)));
         out.extend(
-            self.recovery_batches.map(|value| metric("recovery_batches", value, Unit::Count)),
+            self.max_recovery_time.map(|value| metric("recovery_time", value, MetricUnit::Time)),
+        );
+        out.extend(
+            self.max_recovery_batches
+                .map(|value| metric("recovery_batches", value, MetricUnit::Count)),
         );
         out
     }
@@ -121,19 +127,19 @@ impl BrokerMetrics {
 impl Check for BrokerMetrics {
     hears!(KernelEvent, BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
             self.on_broker_event(fact.host, fact.at, event);
         } else if let Some(KernelEvent::Booted { boot }) = fact.get() {
             self.on_boot(fact.host, fact.at, *boot);
         } else if starts_phase(fact, "load") || ends_load(fact, view) {
-            let tasks = (0..view.nodes()).map(|host| view.spawned(host)).collect();
+            let tasks = (0..view.node_count()).map(|host| view.spawned_task_count(host)).collect();
             self.record_task_counts(fact.at, tasks);
         }
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         self.metrics()
     }
 }
@@ -141,13 +147,13 @@ impl Check for BrokerMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::place;
+    use crate::broker::in_sync::tests::test_partition;
 
-    fn opened(read: u64) -> BrokerEvent {
-        BrokerEvent::LogOpened { place: place(), start: 0, end: 9, torn: 0, read }
+    fn log_opened_event(read: u64) -> BrokerEvent {
+        BrokerEvent::LogOpened { place: test_partition(), start: 0, end: 9, torn: 0, read }
     }
 
-    fn value(check: &BrokerMetrics, name: &str) -> Option<u64> {
+    fn metric_value(check: &BrokerMetrics, name: &str) -> Option<u64> {
         check.metrics().iter().find(|m| m.name == name).map(|m| m.value)
     }
 
@@ -155,27 +161,31 @@ mod tests {
     fn restart_is_measured_until_broker_serves() {
         let mut check = BrokerMetrics::default();
         check.on_boot(0, 0, 1);
-        check.on_broker_event(0, 70, &opened(99));
+        check.on_broker_event(0, 70, &log_opened_event(99));
         check.on_broker_event(0, 90, &BrokerEvent::Serving);
-        assert_eq!(value(&check, "recovery_time"), None, "first boots are excluded");
+        assert_eq!(metric_value(&check, "recovery_time"), None, "first boots are excluded");
         for (from, read) in [(100, 7), (200, 3)] {
             check.on_boot(0, from, 2);
-            check.on_broker_event(0, from + 10, &opened(read));
-            check.on_broker_event(0, from + 20, &opened(1));
+            check.on_broker_event(0, from + 10, &log_opened_event(read));
+            check.on_broker_event(0, from + 20, &log_opened_event(1));
             check.on_broker_event(0, from + 30 + read, &BrokerEvent::Serving);
         }
-        assert_eq!(value(&check, "recovery_time"), Some(37));
-        assert_eq!(value(&check, "recovery_batches"), Some(8));
+        assert_eq!(metric_value(&check, "recovery_time"), Some(37));
+        assert_eq!(metric_value(&check, "recovery_batches"), Some(8));
     }
 
     #[test]
     fn only_queue_rejections_count_as_backpressure() {
         let mut check = BrokerMetrics::default();
         for why in ["queue_busy", "queue_full", "not_leader"] {
-            check.on_broker_event(0, 1, &BrokerEvent::Refused { place: place(), code: 6, why });
+            check.on_broker_event(
+                0,
+                1,
+                &BrokerEvent::Refused { place: test_partition(), code: 6, why },
+            );
         }
-        assert_eq!(value(&check, "backpressure_refusals"), Some(2));
-        let names = WORD.about;
+        assert_eq!(metric_value(&check, "backpressure_refusals"), Some(2));
+        let names = DEFINITION.about;
         assert!(check.metrics().iter().all(|m| names.contains(m.name)));
     }
 
@@ -185,7 +195,7 @@ mod tests {
         check.record_task_counts(1_000_000_000, vec![10, 30]);
         check.record_task_counts(3_000_000_000, vec![50, 40]);
         check.record_task_counts(9_000_000_000, vec![500, 40]);
-        assert_eq!(value(&check, "spawns_per_second"), Some(20_000));
+        assert_eq!(metric_value(&check, "spawns_per_second"), Some(20_000));
     }
 
     #[test]

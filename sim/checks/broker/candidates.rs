@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use broker::event::BrokerEvent;
 
-use crate::broker::partition::host_of;
+use crate::broker::partition::host_of_broker;
 
 /// The replicas of one partition that are eligible for a clean leader election.
 #[derive(Default)]
@@ -67,15 +67,17 @@ impl LeaderCandidates {
     }
 
     /// Whether some possible ISR consists only of brokers that refuse to serve.
-    pub(crate) fn may_all_refuse(&self, refuses: impl Fn(usize) -> bool) -> bool {
-        self.possible_isrs.iter().any(|isr| isr.iter().all(|broker| refuses(host_of(*broker))))
+    pub(crate) fn may_whole_isr_refuse(&self, refuses: impl Fn(usize) -> bool) -> bool {
+        self.possible_isrs
+            .iter()
+            .any(|isr| isr.iter().all(|broker| refuses(host_of_broker(*broker))))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{leader_begins, place};
+    use crate::broker::in_sync::tests::{leader_begins_event, test_partition};
 
     #[test]
     fn no_candidate_if_whole_isr_refuses_to_serve() {
@@ -84,43 +86,50 @@ mod tests {
             candidates.observe(event, &none_fenced);
         };
         let mut candidates = LeaderCandidates::default();
-        assert!(!candidates.may_all_refuse(|_| true), "there has been no leader yet");
-        observe(&mut candidates, &leader_begins(3, 0, &[1, 2]));
-        assert!(!candidates.may_all_refuse(|host| host == 0));
-        observe(&mut candidates, &BrokerEvent::IsrAsked { place: place(), epoch: 3, isr: vec![1] });
+        assert!(!candidates.may_whole_isr_refuse(|_| true), "there has been no leader yet");
+        observe(&mut candidates, &leader_begins_event(3, 0, &[1, 2]));
+        assert!(!candidates.may_whole_isr_refuse(|host| host == 0));
+        observe(
+            &mut candidates,
+            &BrokerEvent::IsrAsked { place: test_partition(), epoch: 3, isr: vec![1] },
+        );
         assert!(
-            candidates.may_all_refuse(|host| host == 0),
+            candidates.may_whole_isr_refuse(|host| host == 0),
             "the controller may have accepted the proposal"
         );
-        observe(&mut candidates, &leader_begins(4, 0, &[2, 3]));
-        observe(&mut candidates, &leader_begins(3, 0, &[1]));
-        assert!(!candidates.may_all_refuse(|host| host == 0));
-        let follows = |epoch, leader| BrokerEvent::FollowerBegins { place: place(), epoch, leader };
+        observe(&mut candidates, &leader_begins_event(4, 0, &[2, 3]));
+        observe(&mut candidates, &leader_begins_event(3, 0, &[1]));
+        assert!(!candidates.may_whole_isr_refuse(|host| host == 0));
+        let follows =
+            |epoch, leader| BrokerEvent::FollowerBegins { place: test_partition(), epoch, leader };
         observe(&mut candidates, &follows(5, 1));
         assert!(
-            candidates.may_all_refuse(|host| host == 0),
+            candidates.may_whole_isr_refuse(|host| host == 0),
             "n1 was elected but never started to lead"
         );
-        observe(&mut candidates, &leader_begins(5, 0, &[2, 3]));
+        observe(&mut candidates, &leader_begins_event(5, 0, &[2, 3]));
         observe(&mut candidates, &follows(5, 1));
-        assert!(!candidates.may_all_refuse(|host| host == 0));
+        assert!(!candidates.may_whole_isr_refuse(|host| host == 0));
         candidates.on_fenced(2, false);
         candidates.on_fenced(3, false);
         assert!(
-            candidates.may_all_refuse(|host| host == 2),
+            candidates.may_whole_isr_refuse(|host| host == 2),
             "n3 was fenced last, so it is the whole ISR"
         );
         assert!(
-            !candidates.may_all_refuse(|host| host == 1),
+            !candidates.may_whole_isr_refuse(|host| host == 1),
             "n2 was fenced first, so it left the ISR"
         );
         candidates.on_fenced(4, true);
-        assert!(!candidates.may_all_refuse(|host| host == 3), "n4 is not a replica");
+        assert!(!candidates.may_whole_isr_refuse(|host| host == 3), "n4 is not a replica");
         candidates.on_fenced(2, true);
-        assert!(candidates.may_all_refuse(|host| host == 1), "n2 was not fenced first after all");
-        candidates.observe(&leader_begins(6, 0, &[1, 2]), &BTreeSet::from([2]));
         assert!(
-            candidates.may_all_refuse(|host| host == 0),
+            candidates.may_whole_isr_refuse(|host| host == 1),
+            "n2 was not fenced first after all"
+        );
+        candidates.observe(&leader_begins_event(6, 0, &[1, 2]), &BTreeSet::from([2]));
+        assert!(
+            candidates.may_whole_isr_refuse(|host| host == 0),
             "the controller may have shrunk the ISR to n1"
         );
     }

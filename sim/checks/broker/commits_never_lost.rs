@@ -12,57 +12,58 @@ use std::sync::Arc;
 
 use broker::PartitionId;
 use broker::event::{BrokerEvent, GroupEvent};
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
-use seed::evidence::{Evidence, MistakeKind};
+use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "an offset fetch never returns less than the consumer group's last acknowledged commit, even \
      after the final fault",
-    without_argument::<CommitsNeverLost>,
+    make_without_argument::<CommitsNeverLost>,
 );
 
 type GroupPartition = (Arc<str>, PartitionId);
 
 /// An offset commit: (generation of the committing member, offset).
-type Commit = (i32, i64);
+type OffsetCommit = (i32, i64);
 
 #[derive(Default)]
 struct CommitsNeverLost {
-    acked: BTreeMap<GroupPartition, Commit>,
+    acked_commits: BTreeMap<GroupPartition, OffsetCommit>,
     /// Each client's commits that have had no response yet.
-    in_flight: BTreeMap<(usize, GroupPartition), Commit>,
+    in_flight_commits: BTreeMap<(usize, GroupPartition), OffsetCommit>,
     /// Commits that never got a response and may still be applied: their newest generation and
     /// lowest offset.
-    unanswered: BTreeMap<GroupPartition, Commit>,
+    unanswered_commits: BTreeMap<GroupPartition, OffsetCommit>,
     /// For each client's pending offset fetch, the offset that had been acknowledged when it was
     /// sent.
     acked_at_fetch: BTreeMap<(usize, GroupPartition), i64>,
     /// The number of acknowledged commits.
-    commits: u64,
+    acked_commit_count: u64,
     /// Whether any member has joined a group.
     has_members: bool,
     /// The committed offsets that no client has fetched since the read-back phase began.
-    unfetched: BTreeSet<GroupPartition>,
+    unfetched_commits: BTreeSet<GroupPartition>,
 }
 
 impl CommitsNeverLost {
-    fn report(&self) -> Evidence {
+    fn build_evidence(&self) -> CheckEvidence {
         if !self.has_members {
-            return Evidence::default();
+            return CheckEvidence::default();
         }
-        let evidence = Evidence::default().count(self.commits, "offset commits acknowledged");
-        let Some((group, place)) = self.unfetched.first() else { return evidence };
+        let evidence = CheckEvidence::default()
+            .with_count(self.acked_commit_count, "offset commits acknowledged");
+        let Some((group, place)) = self.unfetched_commits.first() else { return evidence };
         let text = format!("`{group}` committed an offset for {place}, but no client read it back");
-        evidence.mistake(MistakeKind::NoReadBack, text)
+        evidence.with_test_mistake(TestMistakeKind::NoReadBack, text)
     }
 
     fn begin_read_back(&mut self) {
-        self.unfetched = self.acked.keys().cloned().collect();
+        self.unfetched_commits = self.acked_commits.keys().cloned().collect();
     }
 
     fn check_event(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
@@ -70,37 +71,38 @@ impl CommitsNeverLost {
             GroupEvent::Joins { .. } => self.has_members = true,
             GroupEvent::Commits { place, group, generation, offset } => {
                 let key = (group.clone(), place.clone());
-                let sent = self.in_flight.insert((host, key.clone()), (*generation, *offset));
+                let sent =
+                    self.in_flight_commits.insert((host, key.clone()), (*generation, *offset));
                 if let Some((generation, offset)) = sent {
-                    let late = self.unanswered.entry(key).or_insert((generation, offset));
+                    let late = self.unanswered_commits.entry(key).or_insert((generation, offset));
                     *late = (late.0.max(generation), late.1.min(offset));
                 }
             }
             GroupEvent::CommitRefused { code, .. } if *code != 0 => {
-                self.in_flight.retain(|(by, _), _| *by != host);
+                self.in_flight_commits.retain(|(by, _), _| *by != host);
             }
             GroupEvent::Committed { place, group, generation, offset } => {
                 let key = (group.clone(), place.clone());
-                self.commits += 1;
-                self.in_flight.remove(&(host, key.clone()));
-                if self.unanswered.get(&key).is_some_and(|late| late.0 < *generation) {
-                    self.unanswered.remove(&key);
+                self.acked_commit_count += 1;
+                self.in_flight_commits.remove(&(host, key.clone()));
+                if self.unanswered_commits.get(&key).is_some_and(|late| late.0 < *generation) {
+                    self.unanswered_commits.remove(&key);
                 }
                 // A later generation may resume from the offset to which a late commit moved the
                 // group back.
-                let acked = self.acked.entry(key).or_insert((*generation, *offset));
+                let acked = self.acked_commits.entry(key).or_insert((*generation, *offset));
                 *acked = (*acked).max((*generation, *offset));
             }
             GroupEvent::Asks { place, group } => {
                 let key = (group.clone(), place.clone());
-                self.unfetched.remove(&key);
-                if let Some((_, acked)) = self.acked.get(&key) {
+                self.unfetched_commits.remove(&key);
+                if let Some((_, acked)) = self.acked_commits.get(&key) {
                     self.acked_at_fetch.insert((host, key), *acked);
                 }
             }
             GroupEvent::Found { place, group, offset } => {
                 let key = (group.clone(), place.clone());
-                let late = self.unanswered.get(&key).map_or(i64::MAX, |late| late.1);
+                let late = self.unanswered_commits.get(&key).map_or(i64::MAX, |late| late.1);
                 let Some(acked) = self.acked_at_fetch.remove(&(host, key)) else { return Ok(()) };
                 if *offset < acked.min(late) {
                     return Err(format!(
@@ -110,7 +112,7 @@ impl CommitsNeverLost {
                 }
             }
             GroupEvent::Unread { place, group } => {
-                if let Some((_, acked)) = self.acked.get(&(group.clone(), place.clone())) {
+                if let Some((_, acked)) = self.acked_commits.get(&(group.clone(), place.clone())) {
                     return Err(format!(
                         "group {group} committed offset {acked} of {place}, but the offset \
                          cannot be fetched"
@@ -126,20 +128,20 @@ impl CommitsNeverLost {
 impl Check for CommitsNeverLost {
     hears!(KernelEvent, BrokerEvent, GroupEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(BrokerEvent::Deleted { place, .. }) = fact.get() {
-            self.acked.retain(|(_, at), _| at != place);
+            self.acked_commits.retain(|(_, at), _| at != place);
             self.acked_at_fetch.retain(|(_, (_, at)), _| at != place);
         }
         if starts_phase(fact, "read_back_begins") {
             self.begin_read_back();
         }
         let result = fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event));
-        result.map_err(|text| Finding::at(fact.host, text))
+        result.map_err(|text| Finding::on_host(fact.host, text))
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        self.report()
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        self.build_evidence()
     }
 }
 
@@ -147,7 +149,7 @@ impl Check for CommitsNeverLost {
 mod tests {
     use super::*;
 
-    fn committed(
+    fn committed_event(
         place: &PartitionId,
         group: &Arc<str>,
         generation: i32,
@@ -164,7 +166,7 @@ mod tests {
         let fetch = GroupEvent::Asks { place: place.clone(), group: group.clone() };
         let found =
             |offset| GroupEvent::Found { place: place.clone(), group: group.clone(), offset };
-        let acked = |offset| committed(&place, &group, 1, offset);
+        let acked = |offset| committed_event(&place, &group, 1, offset);
         check.check_event(1, &fetch).unwrap();
         check.check_event(2, &acked(5)).unwrap();
         check.check_event(1, &found(-1)).expect("the fetch was sent before the acknowledgement");
@@ -188,7 +190,7 @@ mod tests {
             generation,
             offset,
         };
-        let acked = |generation, offset| committed(&place, &group, generation, offset);
+        let acked = |generation, offset| committed_event(&place, &group, generation, offset);
         let fetch = || GroupEvent::Asks { place: place.clone(), group: group.clone() };
         let found =
             |offset| GroupEvent::Found { place: place.clone(), group: group.clone(), offset };
@@ -215,10 +217,13 @@ mod tests {
             offset: 9,
         };
         check.check_event(5, &committed).unwrap();
-        assert_eq!(check.report().mistake, None, "this run has no final fault");
+        assert_eq!(check.build_evidence().test_mistake, None, "this run has no final fault");
         check.begin_read_back();
-        assert_eq!(check.report().mistake.map(|m| m.kind), Some(MistakeKind::NoReadBack));
+        assert_eq!(
+            check.build_evidence().test_mistake.map(|m| m.kind),
+            Some(TestMistakeKind::NoReadBack)
+        );
         check.check_event(5, &GroupEvent::Asks { place, group }).unwrap();
-        assert_eq!(check.report().mistake, None);
+        assert_eq!(check.build_evidence().test_mistake, None);
     }
 }

@@ -14,24 +14,26 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::in_sync::IsrTracker;
-use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk, history_reset};
-use crate::common::entry::{always, without_argument};
+use crate::broker::partition::{
+    PerPartition, detect_history_reset, get_or_default, has_corrupted_disk,
+};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "consumers read only records that are durable on every in-sync replica",
-    without_argument::<ConsumerBelowHighWatermark>,
+    make_without_argument::<ConsumerBelowHighWatermark>,
 );
 
 #[derive(Default)]
 struct ConsumerBelowHighWatermark {
-    in_sync: IsrTracker,
+    isr_tracker: IsrTracker,
     /// The highest high watermark that each broker has reached since its last restart.
-    watermarks: PerPartition<BTreeMap<usize, i64>>,
+    max_watermarks: PerPartition<BTreeMap<usize, i64>>,
 }
 
 impl ConsumerBelowHighWatermark {
@@ -41,17 +43,18 @@ impl ConsumerBelowHighWatermark {
         event: &BrokerEvent,
         is_corrupted: impl Fn(usize) -> bool,
     ) -> Result<(), Finding> {
-        self.in_sync.observe(host, event);
+        self.isr_tracker.observe(host, event);
         match event {
             BrokerEvent::LogOpened { place, .. } => {
-                get_or_default(&mut self.watermarks, place).remove(&host);
+                get_or_default(&mut self.max_watermarks, place).remove(&host);
                 Ok(())
             }
             BrokerEvent::Watermark { place, epoch, end, leads } => {
-                let reached = get_or_default(&mut self.watermarks, place).entry(host).or_default();
+                let reached =
+                    get_or_default(&mut self.max_watermarks, place).entry(host).or_default();
                 *reached = (*reached).max(*end);
                 let lagging = if *leads {
-                    self.in_sync.find_lagging((place, host, *epoch), *end, is_corrupted)
+                    self.isr_tracker.find_lagging_replica((place, host, *epoch), *end, is_corrupted)
                 } else {
                     None
                 };
@@ -64,8 +67,10 @@ impl ConsumerBelowHighWatermark {
                 })
             }
             BrokerEvent::Served { place, last, watermark, to: -1, .. } => {
-                let reached =
-                    get_or_default(&mut self.watermarks, place).get(&host).copied().unwrap_or(0);
+                let reached = get_or_default(&mut self.max_watermarks, place)
+                    .get(&host)
+                    .copied()
+                    .unwrap_or(0);
                 if last >= watermark {
                     Err(format!(
                         "{} served {place} to a consumer through offset {last}, but its high \
@@ -84,17 +89,17 @@ impl ConsumerBelowHighWatermark {
             }
             _ => Ok(()),
         }
-        .map_err(|text| Finding::at(host, text))
+        .map_err(|text| Finding::on_host(host, text))
     }
 }
 
 impl Check for ConsumerBelowHighWatermark {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get() else { return Ok(()) };
-        if let Some((place, epoch)) = history_reset(fact, view) {
-            self.in_sync.reset_history(place, epoch);
+        if let Some((place, epoch)) = detect_history_reset(fact, view) {
+            self.isr_tracker.reset_history(place, epoch);
         }
         self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
     }
@@ -104,7 +109,8 @@ impl Check for ConsumerBelowHighWatermark {
 mod tests {
     use super::*;
     use crate::broker::in_sync::tests::{
-        exposes, isr_changed, leader_begins, opened, served, synced,
+        fetch_served_event, isr_changed_event, leader_begins_event, log_opened_event,
+        log_synced_event, watermark_event,
     };
 
     fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
@@ -117,58 +123,84 @@ mod tests {
 
     /// n1 is the leader, n2 is in the ISR and n3 is not. Their logs are durable before offsets 20,
     /// 10 and 5.
-    fn cluster() -> Vec<(usize, BrokerEvent)> {
-        let lead = leader_begins(3, 0, &[1, 2]);
-        vec![(0, lead), (0, synced(20)), (1, synced(10)), (2, synced(5))]
+    fn setup_events() -> Vec<(usize, BrokerEvent)> {
+        let lead = leader_begins_event(3, 0, &[1, 2]);
+        vec![
+            (0, lead),
+            (0, log_synced_event(20)),
+            (1, log_synced_event(10)),
+            (2, log_synced_event(5)),
+        ]
     }
 
-    fn after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        run_check(&[cluster(), events.to_vec()].concat())
+    fn run_check_after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+        run_check(&[setup_events(), events.to_vec()].concat())
     }
 
     #[test]
     fn records_durable_on_whole_isr_may_be_read() {
-        after_setup(&[(0, exposes(3, 10)), (0, served(3, 9, 10)), (0, served(3, 7, 8))]).unwrap();
-        after_setup(&[
-            (0, isr_changed(3, &[(1, 20)], 10)),
-            (0, exposes(3, 20)),
-            (0, served(3, 19, 20)),
+        run_check_after_setup(&[
+            (0, watermark_event(3, 10)),
+            (0, fetch_served_event(3, 9, 10)),
+            (0, fetch_served_event(3, 7, 8)),
+        ])
+        .unwrap();
+        run_check_after_setup(&[
+            (0, isr_changed_event(3, &[(1, 20)], 10)),
+            (0, watermark_event(3, 20)),
+            (0, fetch_served_event(3, 19, 20)),
         ])
         .expect("the leader is the only ISR member");
     }
 
     #[test]
     fn watermark_beyond_in_sync_log_is_a_violation() {
-        let text = after_setup(&[(0, exposes(3, 11))]).unwrap_err();
+        let text = run_check_after_setup(&[(0, watermark_event(3, 11))]).unwrap_err();
         assert_eq!(
             text,
             "n1 set the high watermark of t-0 to 11, but in-sync replica n2 is durable only \
              before offset 10"
         );
         assert!(
-            after_setup(&[(0, isr_changed(3, &[(1, 20), (3, 5)], 4)), (0, exposes(3, 6))]).is_err()
+            run_check_after_setup(&[
+                (0, isr_changed_event(3, &[(1, 20), (3, 5)], 4)),
+                (0, watermark_event(3, 6))
+            ])
+            .is_err()
         );
     }
 
     #[test]
     fn serving_consumer_beyond_watermark_is_a_violation() {
-        let beyond = after_setup(&[(0, exposes(3, 10)), (0, served(3, 10, 10))]).unwrap_err();
+        let beyond = run_check_after_setup(&[
+            (0, watermark_event(3, 10)),
+            (0, fetch_served_event(3, 10, 10)),
+        ])
+        .unwrap_err();
         assert!(beyond.ends_with("through offset 10, but its high watermark is 10"), "{beyond}");
-        let reported = after_setup(&[(0, exposes(3, 10)), (0, served(3, 10, 11))]).unwrap_err();
+        let reported = run_check_after_setup(&[
+            (0, watermark_event(3, 10)),
+            (0, fetch_served_event(3, 10, 11)),
+        ])
+        .unwrap_err();
         assert_eq!(
             reported,
             "n1 reported high watermark 11 for t-0 to a consumer, but has only reached 10"
         );
-        let restarted = after_setup(&[(0, exposes(3, 10)), (0, opened(20)), (0, served(4, 3, 10))]);
+        let restarted = run_check_after_setup(&[
+            (0, watermark_event(3, 10)),
+            (0, log_opened_event(20)),
+            (0, fetch_served_event(4, 3, 10)),
+        ]);
         assert!(restarted.is_err(), "a restart resets the high watermark");
     }
 
     #[test]
     fn replica_with_corrupted_disk_is_ignored() {
         let mut check = ConsumerBelowHighWatermark::default();
-        for (host, event) in cluster() {
+        for (host, event) in setup_events() {
             check.check_event(host, &event, |_| false).unwrap();
         }
-        check.check_event(0, &exposes(3, 11), |host| host == 1).unwrap();
+        check.check_event(0, &watermark_event(3, 11), |host| host == 1).unwrap();
     }
 }

@@ -12,29 +12,29 @@ use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk};
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "brokers delete records only below the high watermark, and deleted records never reappear",
-    without_argument::<DeletedStaysDeleted>,
+    make_without_argument::<DeletedStaysDeleted>,
 );
 
 #[derive(Default)]
-struct Logs {
+struct PartitionLogBounds {
     /// The highest high watermark that any broker has exposed.
     max_watermark: i64,
     /// The log start offset of each replica, by host.
-    starts: BTreeMap<usize, i64>,
+    log_start_by_host: BTreeMap<usize, i64>,
 }
 
 #[derive(Default)]
 struct DeletedStaysDeleted {
-    partitions: PerPartition<Logs>,
+    partitions: PerPartition<PartitionLogBounds>,
 }
 
 impl DeletedStaysDeleted {
@@ -45,7 +45,7 @@ impl DeletedStaysDeleted {
         is_corrupted: bool,
     ) -> Result<(), Finding> {
         let violation = |place: &PartitionId, why: String| {
-            Err(Finding::at(host, format!("{place}: {} {why}", node_name(host))))
+            Err(Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
         };
         match event {
             BrokerEvent::Watermark { place, end, .. } => {
@@ -54,7 +54,7 @@ impl DeletedStaysDeleted {
             }
             BrokerEvent::LogStarts { place, start } => {
                 let logs = get_or_default(&mut self.partitions, place);
-                logs.starts.insert(host, *start);
+                logs.log_start_by_host.insert(host, *start);
                 if *start > logs.max_watermark {
                     let watermark = logs.max_watermark;
                     return violation(
@@ -67,15 +67,15 @@ impl DeletedStaysDeleted {
                 }
             }
             BrokerEvent::Truncated { place, end, .. } => {
-                let starts = &mut get_or_default(&mut self.partitions, place).starts;
+                let starts = &mut get_or_default(&mut self.partitions, place).log_start_by_host;
                 starts.entry(host).and_modify(|start| *start = (*start).min(*end));
             }
             BrokerEvent::Deleted { place, .. } => {
-                get_or_default(&mut self.partitions, place).starts.remove(&host);
+                get_or_default(&mut self.partitions, place).log_start_by_host.remove(&host);
             }
             BrokerEvent::LogOpened { place, start, end, .. } => {
                 let previous = get_or_default(&mut self.partitions, place)
-                    .starts
+                    .log_start_by_host
                     .insert(host, *start)
                     .unwrap_or(0);
                 if *start < previous.min(*end) && !is_corrupted {
@@ -97,7 +97,7 @@ impl DeletedStaysDeleted {
 impl Check for DeletedStaysDeleted {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let event = fact.get();
         event.map_or(Ok(()), |event| {
             self.check_event(fact.host, event, has_corrupted_disk(view, fact.host))
@@ -108,10 +108,12 @@ impl Check for DeletedStaysDeleted {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{exposes, log_starts, place, truncated};
+    use crate::broker::in_sync::tests::{
+        log_start_event, log_truncated_event, test_partition, watermark_event,
+    };
 
-    fn opened(start: i64, end: i64) -> BrokerEvent {
-        BrokerEvent::LogOpened { place: place(), start, end, torn: 0, read: 0 }
+    fn log_opened_event(start: i64, end: i64) -> BrokerEvent {
+        BrokerEvent::LogOpened { place: test_partition(), start, end, torn: 0, read: 0 }
     }
 
     fn run_check(events: &[BrokerEvent]) -> Result<(), String> {
@@ -122,8 +124,14 @@ mod tests {
 
     #[test]
     fn uncommitted_records_must_not_be_deleted() {
-        run_check(&[opened(0, 0), exposes(1, 10), log_starts(5), log_starts(10)]).unwrap();
-        let text = run_check(&[exposes(1, 10), log_starts(11)]).unwrap_err();
+        run_check(&[
+            log_opened_event(0, 0),
+            watermark_event(1, 10),
+            log_start_event(5),
+            log_start_event(10),
+        ])
+        .unwrap();
+        let text = run_check(&[watermark_event(1, 10), log_start_event(11)]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n1 deleted records before offset 11, but the high watermark is only 10"
@@ -132,17 +140,22 @@ mod tests {
 
     #[test]
     fn restart_must_not_restore_deleted_records() {
-        let after_deletion = |last| run_check(&[exposes(1, 10), log_starts(8), last]);
-        after_deletion(opened(8, 20)).unwrap();
-        after_deletion(opened(5, 5)).expect("the log lost its tail");
+        let after_deletion = |last| run_check(&[watermark_event(1, 10), log_start_event(8), last]);
+        after_deletion(log_opened_event(8, 20)).unwrap();
+        after_deletion(log_opened_event(5, 5)).expect("the log lost its tail");
         assert_eq!(
-            after_deletion(opened(0, 9)).unwrap_err(),
+            after_deletion(log_opened_event(0, 9)).unwrap_err(),
             "t-0: n1 reopened its log at start offset 0, but had deleted records before 8"
         );
-        run_check(&[exposes(1, 10), log_starts(8), truncated(6, 2), opened(6, 9)])
-            .expect("the log was truncated");
+        run_check(&[
+            watermark_event(1, 10),
+            log_start_event(8),
+            log_truncated_event(6, 2),
+            log_opened_event(6, 9),
+        ])
+        .expect("the log was truncated");
         let mut check = DeletedStaysDeleted::default();
-        for event in [exposes(1, 10), log_starts(8), opened(0, 9)] {
+        for event in [watermark_event(1, 10), log_start_event(8), log_opened_event(0, 9)] {
             check.check_event(0, &event, true).expect("the disk was corrupted");
         }
     }

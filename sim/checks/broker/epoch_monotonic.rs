@@ -13,37 +13,37 @@ use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "each leader epoch of a partition is started by one broker in one boot, epochs never \
      decrease, and a leader appends only in its own epoch",
-    without_argument::<EpochMonotonic>,
+    make_without_argument::<EpochMonotonic>,
 );
 
 #[derive(Default)]
 struct EpochMonotonic {
-    partitions: PerPartition<Epochs>,
+    partitions: PerPartition<PartitionEpochs>,
 }
 
 /// The epochs of a partition.
 #[derive(Default)]
-struct Epochs {
+struct PartitionEpochs {
     /// The host that started each epoch.
-    leaders: BTreeMap<i32, usize>,
-    replicas: BTreeMap<usize, Replica>,
+    leader_by_epoch: BTreeMap<i32, usize>,
+    replicas: BTreeMap<usize, ReplicaEpochs>,
 }
 
 /// The epoch state of one replica.
 #[derive(Default)]
-struct Replica {
+struct ReplicaEpochs {
     /// The boot to which `is_leader` and `current_epoch` apply.
-    boot: u32,
+    boot_number: u32,
     /// The last epoch in which the replica was leader, in any boot.
     last_led_epoch: Option<i32>,
     /// Whether the replica is still the leader in `last_led_epoch`.
@@ -51,14 +51,14 @@ struct Replica {
     /// The latest epoch that the replica has seen in this boot.
     current_epoch: Option<i32>,
     /// The first offset of each epoch in the replica's log.
-    epoch_starts: BTreeMap<i32, i64>,
+    epoch_start_offsets: BTreeMap<i32, i64>,
 }
 
-impl Replica {
+impl ReplicaEpochs {
     /// Moves the replica to `epoch`. Fails if it has seen a later epoch in this boot.
     fn enter_epoch(&mut self, boot: u32, epoch: i32) -> Result<(), String> {
-        if self.boot != boot {
-            (self.boot, self.current_epoch, self.is_leader) = (boot, None, false);
+        if self.boot_number != boot {
+            (self.boot_number, self.current_epoch, self.is_leader) = (boot, None, false);
         }
         match self.current_epoch.replace(epoch) {
             Some(known) if known > epoch => Err(format!("it had already seen epoch {known}")),
@@ -67,20 +67,20 @@ impl Replica {
     }
 
     /// Records a batch of `epoch` at offset `first`. Fails if the log contains a later epoch.
-    fn append(&mut self, epoch: i32, first: i64) -> Result<(), String> {
-        if let Some((last, _)) = self.epoch_starts.last_key_value()
+    fn on_batch_appended(&mut self, epoch: i32, first: i64) -> Result<(), String> {
+        if let Some((last, _)) = self.epoch_start_offsets.last_key_value()
             && *last > epoch
         {
             return Err(format!("its log already contains epoch {last}"));
         }
-        self.epoch_starts.entry(epoch).or_insert(first);
+        self.epoch_start_offsets.entry(epoch).or_insert(first);
         Ok(())
     }
 }
 
-impl Epochs {
+impl PartitionEpochs {
     fn on_leader_begins(&mut self, host: usize, boot: u32, epoch: i32) -> Result<(), String> {
-        if let Some(previous) = self.leaders.insert(epoch, host) {
+        if let Some(previous) = self.leader_by_epoch.insert(epoch, host) {
             return Err(format!("{} had already started that epoch", node_name(previous)));
         }
         let replica = self.replicas.entry(host).or_default();
@@ -93,7 +93,12 @@ impl Epochs {
     }
 
     /// Applies an event. On a violation, returns the event's epoch and the reason.
-    fn apply(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), (i32, String)> {
+    fn check_event(
+        &mut self,
+        host: usize,
+        boot: u32,
+        event: &BrokerEvent,
+    ) -> Result<(), (i32, String)> {
         match event {
             BrokerEvent::LeaderBegins { epoch, .. } => {
                 self.on_leader_begins(host, boot, *epoch).map_err(|why| (*epoch, why))
@@ -108,19 +113,19 @@ impl Epochs {
                 replica.enter_epoch(boot, *epoch).map_err(|why| (*epoch, why))
             }
             BrokerEvent::LogOpened { end, .. } | BrokerEvent::Truncated { end, .. } => {
-                let log = &mut self.replicas.entry(host).or_default().epoch_starts;
+                let log = &mut self.replicas.entry(host).or_default().epoch_start_offsets;
                 log.retain(|_, first| *first < *end);
                 Ok(())
             }
             BrokerEvent::Appended { epoch, first, leads, .. } => {
                 let replica = self.replicas.entry(host).or_default();
                 let own = replica.is_leader
-                    && replica.boot == boot
+                    && replica.boot_number == boot
                     && replica.last_led_epoch == Some(*epoch);
                 if *leads && !own {
                     return Err((*epoch, "it does not lead in that epoch".into()));
                 }
-                replica.append(*epoch, *first).map_err(|why| (*epoch, why))
+                replica.on_batch_appended(*epoch, *first).map_err(|why| (*epoch, why))
             }
             _ => Ok(()),
         }
@@ -143,10 +148,10 @@ fn partition_and_verb(event: &BrokerEvent) -> Option<(&PartitionId, &'static str
 impl EpochMonotonic {
     fn check_event(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), Finding> {
         let Some((place, verb)) = partition_and_verb(event) else { return Ok(()) };
-        let result = get_or_default(&mut self.partitions, place).apply(host, boot, event);
+        let result = get_or_default(&mut self.partitions, place).check_event(host, boot, event);
         result.map_err(|(epoch, why)| {
             let text = format!("{} {verb} {place} in epoch {epoch}, but {why}", node_name(host));
-            Finding::at(host, text)
+            Finding::on_host(host, text)
         })
     }
 }
@@ -154,7 +159,7 @@ impl EpochMonotonic {
 impl Check for EpochMonotonic {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         fact.get().map_or(Ok(()), |event| self.check_event(fact.host, fact.boot, event))
     }
 }
@@ -162,7 +167,9 @@ impl Check for EpochMonotonic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{appended, leader_begins, opened, place, truncated};
+    use crate::broker::in_sync::tests::{
+        appended_event, leader_begins_event, log_opened_event, log_truncated_event, test_partition,
+    };
 
     fn run_check(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
         let mut check = EpochMonotonic::default();
@@ -172,71 +179,79 @@ mod tests {
             .map_err(|finding| finding.text)
     }
 
-    fn follower_begins(epoch: i32) -> BrokerEvent {
-        BrokerEvent::FollowerBegins { place: place(), epoch, leader: 1 }
+    fn follower_begins_event(epoch: i32) -> BrokerEvent {
+        BrokerEvent::FollowerBegins { place: test_partition(), epoch, leader: 1 }
     }
 
-    fn leader_ends(epoch: i32) -> BrokerEvent {
-        BrokerEvent::LeaderEnds { place: place(), epoch }
+    fn leader_ends_event(epoch: i32) -> BrokerEvent {
+        BrokerEvent::LeaderEnds { place: test_partition(), epoch }
     }
 
     #[test]
     fn leader_changes_with_increasing_epochs_pass() {
         let events = [
-            (0, 1, leader_begins(1, 0, &[1])),
-            (0, 1, appended(1, 0, 4, 7)),
-            (1, 1, leader_begins(2, 5, &[2])),
-            (0, 1, appended(1, 5, 6, 7)),
-            (0, 1, follower_begins(2)),
-            (0, 1, truncated(5, 2)),
-            (0, 2, opened(3)),
-            (0, 2, leader_begins(4, 3, &[1])),
-            (0, 2, appended(4, 3, 3, 7)),
+            (0, 1, leader_begins_event(1, 0, &[1])),
+            (0, 1, appended_event(1, 0, 4, 7)),
+            (1, 1, leader_begins_event(2, 5, &[2])),
+            (0, 1, appended_event(1, 5, 6, 7)),
+            (0, 1, follower_begins_event(2)),
+            (0, 1, log_truncated_event(5, 2)),
+            (0, 2, log_opened_event(3)),
+            (0, 2, leader_begins_event(4, 3, &[1])),
+            (0, 2, appended_event(4, 3, 3, 7)),
         ];
         run_check(&events).unwrap();
-        run_check(&[(0, 1, follower_begins(5)), (0, 2, follower_begins(4))])
+        run_check(&[(0, 1, follower_begins_event(5)), (0, 2, follower_begins_event(4))])
             .expect("metadata may be stale after a restart");
     }
 
     #[test]
     fn epoch_is_started_only_once() {
-        let two =
-            run_check(&[(0, 1, leader_begins(1, 0, &[1])), (1, 1, leader_begins(1, 0, &[2]))])
-                .unwrap_err();
+        let two = run_check(&[
+            (0, 1, leader_begins_event(1, 0, &[1])),
+            (1, 1, leader_begins_event(1, 0, &[2])),
+        ])
+        .unwrap_err();
         assert_eq!(two, "n2 leads t-0 in epoch 1, but n1 had already started that epoch");
-        let again =
-            run_check(&[(0, 1, leader_begins(1, 0, &[1])), (0, 2, leader_begins(1, 0, &[1]))]);
+        let again = run_check(&[
+            (0, 1, leader_begins_event(1, 0, &[1])),
+            (0, 2, leader_begins_event(1, 0, &[1])),
+        ]);
         assert!(again.is_err(), "not even by the same broker");
     }
 
     #[test]
     fn epoch_must_not_decrease() {
-        let led =
-            run_check(&[(0, 1, leader_begins(3, 0, &[1])), (0, 2, leader_begins(2, 0, &[1]))])
-                .unwrap_err();
+        let led = run_check(&[
+            (0, 1, leader_begins_event(3, 0, &[1])),
+            (0, 2, leader_begins_event(2, 0, &[1])),
+        ])
+        .unwrap_err();
         assert!(led.ends_with("it had already been leader in epoch 3"), "{led}");
-        let followed = run_check(&[(0, 1, follower_begins(3)), (0, 1, leader_begins(2, 0, &[1]))])
-            .unwrap_err();
+        let followed =
+            run_check(&[(0, 1, follower_begins_event(3)), (0, 1, leader_begins_event(2, 0, &[1]))])
+                .unwrap_err();
         assert!(followed.ends_with("it had already seen epoch 3"), "{followed}");
     }
 
     #[test]
     fn leader_appends_only_in_own_epoch_and_in_epoch_order() {
-        let lead = leader_begins(1, 0, &[1]);
-        assert!(run_check(&[(0, 1, lead.clone()), (0, 1, appended(2, 0, 0, 7))]).is_err());
+        let lead = leader_begins_event(1, 0, &[1]);
+        assert!(run_check(&[(0, 1, lead.clone()), (0, 1, appended_event(2, 0, 0, 7))]).is_err());
         assert!(
             run_check(&[
                 (0, 1, lead.clone()),
-                (0, 1, leader_ends(1)),
-                (0, 1, appended(1, 0, 0, 7))
+                (0, 1, leader_ends_event(1)),
+                (0, 1, appended_event(1, 0, 0, 7))
             ])
             .is_err()
         );
-        assert!(run_check(&[(0, 1, lead.clone()), (0, 2, appended(1, 0, 0, 7))]).is_err());
-        let events = [(0, 1, lead), (0, 1, appended(1, 0, 0, 7)), (0, 1, leader_ends(1))];
+        assert!(run_check(&[(0, 1, lead.clone()), (0, 2, appended_event(1, 0, 0, 7))]).is_err());
+        let events =
+            [(0, 1, lead), (0, 1, appended_event(1, 0, 0, 7)), (0, 1, leader_ends_event(1))];
         run_check(&events).unwrap();
-        let mut log = Replica::default();
-        log.append(4, 10).unwrap();
-        assert_eq!(log.append(3, 11).unwrap_err(), "its log already contains epoch 4");
+        let mut log = ReplicaEpochs::default();
+        log.on_batch_appended(4, 10).unwrap();
+        assert_eq!(log.on_batch_appended(3, 11).unwrap_err(), "its log already contains epoch 4");
     }
 }

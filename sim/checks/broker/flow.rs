@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use broker::PartitionId;
 use broker::event::RecordEvent;
 use seed::Time;
-use seed::check::{Fact, View};
+use seed::check::{CheckView, ObservedEvent};
 
 use crate::common::phase::{ends_load, starts_phase};
 
@@ -20,52 +20,52 @@ type BatchKey = (PartitionId, u64, u64);
 
 /// A batch in flight.
 #[derive(Clone, Copy)]
-struct Batch {
-    count: u64,
+struct InFlightBatch {
+    record_count: u64,
     submitted_at: Time,
 }
 
 /// The number of batches that one client has in flight.
 #[derive(Clone, Copy, Default)]
-struct Client {
-    batches: u64,
-    /// The peak value of `batches`.
-    max_batches: u64,
+struct ClientBatchCounts {
+    in_flight: u64,
+    /// The peak value of `in_flight`.
+    peak_in_flight: u64,
 }
 
 /// A quantity's current value and its integral over time.
 #[derive(Clone, Copy, Default)]
-struct Integral {
-    current: u64,
-    sum: u128,
+struct TimeIntegral {
+    current_value: u64,
+    area: u128,
 }
 
 /// The in-flight and completed records of all clients.
 #[derive(Default)]
-pub(crate) struct Flow {
-    began: Option<Time>,
-    ended: Option<Time>,
+pub(crate) struct InFlightTracker {
+    load_started_at: Option<Time>,
+    load_ended_at: Option<Time>,
     /// The time up to which the integrals have been computed.
-    updated_at: Time,
-    in_flight: BTreeMap<BatchKey, Batch>,
-    clients: BTreeMap<u64, Client>,
-    records: Integral,
+    integrated_until: Time,
+    pending_batches: BTreeMap<BatchKey, InFlightBatch>,
+    clients: BTreeMap<u64, ClientBatchCounts>,
+    records_integral: TimeIntegral,
     /// The batches that have been sent and await a response.
-    batches: Integral,
+    batches_integral: TimeIntegral,
     /// The latency and record count of each acknowledged batch.
-    pub(crate) acked: Vec<(Time, u64)>,
+    pub(crate) acked_latencies: Vec<(Time, u64)>,
     pub(crate) records_acked: u64,
     pub(crate) records_failed: u64,
     /// The sum of the latencies of all completed records.
     total_latency: u128,
 }
 
-impl Flow {
+impl InFlightTracker {
     /// Updates the state from an event.
-    pub(crate) fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) {
+    pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) {
         match fact.get() {
             Some(RecordEvent::Sent { place, client, first, count, since_ns, .. }) => {
-                let submitted_at = view.true_time(fact.host, *since_ns);
+                let submitted_at = view.virtual_time_at_mono(fact.host, *since_ns);
                 self.on_sent(fact.at, (place.clone(), *client, *first), *count, submitted_at);
             }
             Some(RecordEvent::Told { place, client, first, .. }) => {
@@ -85,66 +85,72 @@ impl Flow {
     }
 
     pub(crate) fn start_load(&mut self, at: Time) {
-        (self.began, self.updated_at) = (Some(at), at);
+        (self.load_started_at, self.integrated_until) = (Some(at), at);
     }
 
     pub(crate) fn end_load(&mut self, at: Time) {
-        self.advance(at);
-        self.ended = self.ended.or(Some(at));
+        self.advance_integrals(at);
+        self.load_ended_at = self.load_ended_at.or(Some(at));
     }
 
     /// Whether the load phase is in progress.
     pub(crate) fn is_load_running(&self) -> bool {
-        self.began.is_some() && self.ended.is_none()
+        self.load_started_at.is_some() && self.load_ended_at.is_none()
     }
 
     /// Advances the integrals to time `at`.
-    fn advance(&mut self, at: Time) {
+    fn advance_integrals(&mut self, at: Time) {
         if self.is_load_running() {
-            let elapsed = u128::from(at.saturating_sub(self.updated_at));
-            for integral in [&mut self.records, &mut self.batches] {
-                integral.sum += elapsed * u128::from(integral.current);
+            let elapsed = u128::from(at.saturating_sub(self.integrated_until));
+            for integral in [&mut self.records_integral, &mut self.batches_integral] {
+                integral.area += elapsed * u128::from(integral.current_value);
             }
-            self.updated_at = at;
+            self.integrated_until = at;
         }
     }
 
-    pub(crate) fn on_sent(&mut self, at: Time, key: BatchKey, count: u64, submitted_at: Time) {
-        self.advance(at);
+    pub(crate) fn on_sent(
+        &mut self,
+        at: Time,
+        key: BatchKey,
+        record_count: u64,
+        submitted_at: Time,
+    ) {
+        self.advance_integrals(at);
         let client = self.clients.entry(key.1).or_default();
-        client.batches += 1;
-        client.max_batches = client.max_batches.max(client.batches);
-        let submitted_at = submitted_at.clamp(self.began.unwrap_or(at).min(at), at);
-        self.records.current += count;
-        self.records.sum += u128::from(count) * u128::from(at - submitted_at);
-        self.batches.current += 1;
-        self.in_flight.insert(key, Batch { count, submitted_at });
+        client.in_flight += 1;
+        client.peak_in_flight = client.peak_in_flight.max(client.in_flight);
+        let submitted_at = submitted_at.clamp(self.load_started_at.unwrap_or(at).min(at), at);
+        self.records_integral.current_value += record_count;
+        self.records_integral.area += u128::from(record_count) * u128::from(at - submitted_at);
+        self.batches_integral.current_value += 1;
+        self.pending_batches.insert(key, InFlightBatch { record_count, submitted_at });
     }
 
     pub(crate) fn on_completed(&mut self, at: Time, key: &BatchKey, acked: bool) {
-        self.advance(at);
-        let Some(batch) = self.in_flight.remove(key) else { return };
+        self.advance_integrals(at);
+        let Some(batch) = self.pending_batches.remove(key) else { return };
         if let Some(client) = self.clients.get_mut(&key.1) {
-            client.batches -= 1;
+            client.in_flight -= 1;
         }
-        self.records.current -= batch.count;
-        self.batches.current -= 1;
+        self.records_integral.current_value -= batch.record_count;
+        self.batches_integral.current_value -= 1;
         if !self.is_load_running() {
             return;
         }
         let latency = at - batch.submitted_at;
-        self.total_latency += u128::from(latency) * u128::from(batch.count);
+        self.total_latency += u128::from(latency) * u128::from(batch.record_count);
         if acked {
-            self.acked.push((latency, batch.count));
-            self.records_acked += batch.count;
+            self.acked_latencies.push((latency, batch.record_count));
+            self.records_acked += batch.record_count;
         } else {
-            self.records_failed += batch.count;
+            self.records_failed += batch.record_count;
         }
     }
 
     /// Returns the duration of the load phase, or its duration so far if it is still running.
     pub(crate) fn load_duration(&self, now: Time) -> Time {
-        self.began.map_or(0, |began| self.ended.unwrap_or(now) - began)
+        self.load_started_at.map_or(0, |began| self.load_ended_at.unwrap_or(now) - began)
     }
 
     /// Whether no batch was ever sent.
@@ -154,21 +160,21 @@ impl Flow {
 
     /// Returns the mean number of records in flight, in thousandths, computed in two ways: from the
     /// integral, and as completion rate times latency.
-    pub(crate) fn mean_in_flight(&self, now: Time) -> Option<(u64, u64)> {
+    pub(crate) fn mean_in_flight_milli(&self, now: Time) -> Option<(u64, u64)> {
         let duration = u128::from(self.load_duration(now));
         let mean =
             |sum: u128| (sum * 1000).checked_div(duration).and_then(|n| u64::try_from(n).ok());
-        Some((mean(self.records.sum)?, mean(self.total_latency)?))
+        Some((mean(self.records_integral.area)?, mean(self.total_latency)?))
     }
 
     /// Returns the fraction of time, in thousandths, in which synchronous clients were not waiting
     /// for a response. Returns `None` if any client ever had more than one batch in flight.
-    pub(crate) fn idle_fraction(&self, now: Time) -> Option<u64> {
-        if self.clients.values().any(|client| client.max_batches > 1) {
+    pub(crate) fn idle_permille(&self, now: Time) -> Option<u64> {
+        if self.clients.values().any(|client| client.peak_in_flight > 1) {
             return None;
         }
         let total = u128::from(self.load_duration(now)) * self.clients.len() as u128;
-        let waited = (self.batches.sum * 1000).checked_div(total)?;
+        let waited = (self.batches_integral.area * 1000).checked_div(total)?;
         Some(1000 - u64::try_from(waited).ok()?.min(1000))
     }
 }
@@ -176,14 +182,17 @@ impl Flow {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::place;
+    use crate::broker::in_sync::tests::test_partition;
 
     const MS: Time = 1_000_000;
 
-    /// Builds a `Flow` from (client, record count, [submitted, sent, acknowledged]) batches. All
+    /// Builds a `InFlightTracker` from (client, record count, [submitted, sent, acknowledged]) batches. All
     /// times are in ms.
-    pub(crate) fn flow(batches: &[(u64, u64, [Time; 3])], duration: Time) -> Flow {
-        let mut flow = Flow::default();
+    pub(crate) fn tracker_from_batches(
+        batches: &[(u64, u64, [Time; 3])],
+        duration: Time,
+    ) -> InFlightTracker {
+        let mut flow = InFlightTracker::default();
         flow.start_load(0);
         let mut events = Vec::new();
         for (number, (client, count, [submitted_at, sent, acked])) in batches.iter().enumerate() {
@@ -194,7 +203,7 @@ pub(crate) mod tests {
         for (at, is_send, number, client, count, submitted_at) in
             events.into_iter().filter(|f| f.0 < duration)
         {
-            let key = (place(), client, number as u64);
+            let key = (test_partition(), client, number as u64);
             match is_send {
                 1 => flow.on_sent(at * MS, key, count, submitted_at * MS),
                 _ => flow.on_completed(at * MS, &key, true),
@@ -207,23 +216,23 @@ pub(crate) mod tests {
     #[test]
     fn records_are_in_flight_from_submission() {
         // 10 records for 40 ms and 5 for 20 ms, over 100 ms: 5 on average.
-        let flow = flow(&[(1, 10, [10, 20, 50]), (1, 5, [30, 35, 50])], 100);
-        assert_eq!(flow.mean_in_flight(0), Some((5_000, 5_000)));
+        let flow = tracker_from_batches(&[(1, 10, [10, 20, 50]), (1, 5, [30, 35, 50])], 100);
+        assert_eq!(flow.mean_in_flight_milli(0), Some((5_000, 5_000)));
         assert_eq!(flow.records_acked, 15);
     }
 
     #[test]
     fn unanswered_batch_is_in_flight_but_has_no_latency() {
-        let flow = flow(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
-        assert_eq!(flow.mean_in_flight(0), Some((9_000, 4_000)));
+        let flow = tracker_from_batches(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
+        assert_eq!(flow.mean_in_flight_milli(0), Some((9_000, 4_000)));
     }
 
     #[test]
     fn idle_fraction_is_time_without_pending_batch() {
         // Two clients: one waits from 20 to 50 ms, the other from 60 on.
-        let one = flow(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
-        assert_eq!(one.idle_fraction(0), Some(650));
-        let two = flow(&[(1, 10, [10, 20, 50]), (1, 10, [20, 30, 60])], 100);
-        assert_eq!(two.idle_fraction(0), None, "the client is not synchronous");
+        let one = tracker_from_batches(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
+        assert_eq!(one.idle_permille(0), Some(650));
+        let two = tracker_from_batches(&[(1, 10, [10, 20, 50]), (1, 10, [20, 30, 60])], 100);
+        assert_eq!(two.idle_permille(0), None, "the client is not synchronous");
     }
 }

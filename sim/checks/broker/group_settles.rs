@@ -11,34 +11,34 @@ use std::sync::Arc;
 
 use broker::PartitionId;
 use broker::event::GroupEvent;
-use seed::check::{Check, Fact, Finding, LivenessStatus, View};
+use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::event::KernelEvent;
-use seed::evidence::Evidence;
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{eventually, without_argument};
+use crate::common::entry::{eventually_check, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const WORD: CheckDefinition = eventually(
+pub const DEFINITION: CheckDefinition = eventually_check(
     "after all faults are healed, and while clients keep running, the members of each consumer \
      group reach one generation in which every partition has an owner",
-    without_argument::<GroupSettles>,
+    make_without_argument::<GroupSettles>,
 );
 
 /// The members of one group, identified by their hosts.
 #[derive(Default)]
-struct Members {
+struct GroupMembers {
     /// Each member's generation and assignment, or `None` while it waits for an assignment.
     assignments: BTreeMap<usize, Option<(i32, Vec<PartitionId>)>>,
     /// Every partition that was ever assigned.
-    partitions: BTreeSet<PartitionId>,
+    known_partitions: BTreeSet<PartitionId>,
     /// The members that have been active since the heal.
-    active: BTreeSet<usize>,
+    active_since_heal: BTreeSet<usize>,
     /// Whether the group has been stable at some point since the heal.
     has_stabilised: bool,
 }
 
-impl Members {
+impl GroupMembers {
     /// Whether the rebalance is complete and every member with partitions has been active since the
     /// heal.
     fn is_stable(&self) -> bool {
@@ -48,12 +48,12 @@ impl Members {
         let mut owners =
             self.assignments.iter().filter(|(_, assignment)| has_partitions(assignment));
         !self.assignments.is_empty()
-            && self.incomplete_reason().is_none()
-            && owners.all(|(host, _)| self.active.contains(host))
+            && self.rebalance_blocker().is_none()
+            && owners.all(|(host, _)| self.active_since_heal.contains(host))
     }
 
     /// Returns the reason why the rebalance is incomplete, if it is.
-    fn incomplete_reason(&self) -> Option<String> {
+    fn rebalance_blocker(&self) -> Option<String> {
         let waiting = self.assignments.iter().find(|(_, assignment)| assignment.is_none());
         if let Some((host, _)) = waiting {
             return Some(format!("client {host} is still waiting for its assignment"));
@@ -66,14 +66,14 @@ impl Members {
         }
         let owned: BTreeSet<&PartitionId> =
             assignments.iter().flat_map(|(_, places)| places).collect();
-        let unowned = self.partitions.iter().find(|place| !owned.contains(place));
+        let unowned = self.known_partitions.iter().find(|place| !owned.contains(place));
         unowned.map(|place| format!("{place} has no owner"))
     }
 }
 
 #[derive(Default)]
 struct GroupSettles {
-    groups: BTreeMap<Arc<str>, Members>,
+    groups: BTreeMap<Arc<str>, GroupMembers>,
     is_healed: bool,
     /// Whether there was any group event after the heal.
     is_active_after_heal: bool,
@@ -85,7 +85,7 @@ impl GroupSettles {
         if let GroupEvent::Committed { group, .. } | GroupEvent::Found { group, .. } = event
             && let Some(members) = self.groups.get_mut(group)
         {
-            members.active.insert(host);
+            members.active_since_heal.insert(host);
             members.has_stabilised |= self.is_healed && members.is_stable();
         }
         let (group, assignment) = match event {
@@ -99,8 +99,10 @@ impl GroupSettles {
         let members = self.groups.entry(group.clone()).or_default();
         match assignment {
             Some(assignment) => {
-                members.active.insert(host);
-                members.partitions.extend(assignment.iter().flat_map(|(_, places)| places.clone()));
+                members.active_since_heal.insert(host);
+                members
+                    .known_partitions
+                    .extend(assignment.iter().flat_map(|(_, places)| places.clone()));
                 members.assignments.insert(host, assignment);
             }
             None => drop(members.assignments.remove(&host)),
@@ -111,13 +113,13 @@ impl GroupSettles {
     fn on_heal(&mut self) {
         self.is_healed = true;
         for members in self.groups.values_mut() {
-            members.active.clear();
+            members.active_since_heal.clear();
         }
     }
 
-    fn current_standing(&self) -> LivenessStatus {
-        let describe_unstable = |(group, members): (&Arc<str>, &Members)| {
-            let why = members.incomplete_reason().unwrap_or_else(|| "it has no members".into());
+    fn liveness_status(&self) -> LivenessStatus {
+        let describe_unstable = |(group, members): (&Arc<str>, &GroupMembers)| {
+            let why = members.rebalance_blocker().unwrap_or_else(|| "it has no members".into());
             (!members.has_stabilised).then(|| format!("group {group} did not stabilise: {why}"))
         };
         match self.groups.iter().find_map(describe_unstable).filter(|_| self.is_active_after_heal) {
@@ -130,7 +132,7 @@ impl GroupSettles {
 impl Check for GroupSettles {
     hears!(KernelEvent, GroupEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if starts_phase(fact, "heal") {
             self.on_heal();
         }
@@ -138,20 +140,21 @@ impl Check for GroupSettles {
         Ok(())
     }
 
-    fn standing(&self, _: &View<'_>) -> LivenessStatus {
-        self.current_standing()
+    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
+        self.liveness_status()
     }
 
-    fn evidence(&self, view: &View<'_>) -> Evidence {
-        let instants = view.instants();
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let instants = view.phase_times();
         let why = if self.groups.is_empty() {
             "no consumer joined a group"
         } else if instants.load_ended == instants.healed {
             "the members stop when the faults end; set `recovery`"
         } else {
-            return Evidence::default();
+            return CheckEvidence::default();
         };
-        Evidence::default().gap(format!("`group_settles` checked nothing: {why}"))
+        CheckEvidence::default()
+            .with_vacuity_reason(format!("`group_settles` checked nothing: {why}"))
     }
 }
 
@@ -169,7 +172,7 @@ mod tests {
             member: "m".into(),
             places: partitions.map(|at| PartitionId::new("t", at)).collect(),
         };
-        let pending = |check: &GroupSettles| match check.current_standing() {
+        let pending = |check: &GroupSettles| match check.liveness_status() {
             LivenessStatus::Awaits(text) => text,
             _ => String::new(),
         };

@@ -13,17 +13,17 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, history_reset};
-use crate::common::entry::{always, without_argument};
+use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "the high watermark that consumers see never decreases, even across leader changes and \
      restarts",
-    without_argument::<HighWatermarkMonotonic>,
+    make_without_argument::<HighWatermarkMonotonic>,
 );
 
 /// The lowest and highest high watermark exposed in an epoch, and the host that exposed the
@@ -32,43 +32,43 @@ pub const WORD: CheckDefinition = always(
 struct WatermarkRange {
     min: i64,
     max: i64,
-    host: usize,
+    host_of_max: usize,
 }
 
 #[derive(Default)]
-struct Watermarks {
-    floor: EpochFloor,
-    epochs: BTreeMap<i32, WatermarkRange>,
+struct PartitionWatermarks {
+    epoch_floor: EpochFloor,
+    range_by_epoch: BTreeMap<i32, WatermarkRange>,
 }
 
-impl Watermarks {
+impl PartitionWatermarks {
     fn reset_history(&mut self, epoch: i32) {
-        self.floor.raise(epoch);
-        let floor = self.floor;
-        self.epochs.retain(|epoch, _| floor.includes(*epoch));
+        self.epoch_floor.raise(epoch);
+        let floor = self.epoch_floor;
+        self.range_by_epoch.retain(|epoch, _| floor.includes(*epoch));
     }
 
     /// Checks a high watermark `end` that a leader exposes. Within an epoch it may decrease only if
     /// `is_response`, because fetch responses can be reordered but watermark updates cannot.
-    fn expose(
+    fn check_exposed(
         &mut self,
-        host: usize,
+        host_of_max: usize,
         epoch: i32,
         end: i64,
         is_response: bool,
     ) -> Result<(), String> {
-        if !self.floor.includes(epoch) {
+        if !self.epoch_floor.includes(epoch) {
             return Ok(());
         }
         let describe = |range: &WatermarkRange, epoch: i32| {
-            format!("{} in epoch {epoch}", node_name(range.host))
+            format!("{} in epoch {epoch}", node_name(range.host_of_max))
         };
-        if let Some((before, range)) = self.epochs.range(..epoch).next_back()
+        if let Some((before, range)) = self.range_by_epoch.range(..epoch).next_back()
             && range.max > end
         {
             return Err(format!("{} had already exposed {}", describe(range, *before), range.max));
         }
-        if let Some((after, range)) = self.epochs.range(epoch + 1..).next()
+        if let Some((after, range)) = self.range_by_epoch.range(epoch + 1..).next()
             && range.min < end
         {
             return Err(format!(
@@ -77,8 +77,8 @@ impl Watermarks {
                 range.min
             ));
         }
-        let new = WatermarkRange { min: end, max: end, host };
-        let range = self.epochs.entry(epoch).or_insert(new);
+        let new = WatermarkRange { min: end, max: end, host_of_max };
+        let range = self.range_by_epoch.entry(epoch).or_insert(new);
         if !is_response && end < range.max {
             return Err(format!("it had already exposed {}", range.max));
         }
@@ -92,7 +92,7 @@ impl Watermarks {
 
 #[derive(Default)]
 struct HighWatermarkMonotonic {
-    partitions: PerPartition<Watermarks>,
+    partitions: PerPartition<PartitionWatermarks>,
 }
 
 impl HighWatermarkMonotonic {
@@ -106,13 +106,13 @@ impl HighWatermarkMonotonic {
             }
             _ => return Ok(()),
         };
-        get_or_default(&mut self.partitions, place).expose(host, epoch, end, is_response).map_err(|why| {
+        get_or_default(&mut self.partitions, place).check_exposed(host, epoch, end, is_response).map_err(|why| {
             let text = format!(
                 "{} exposed an out-of-order high watermark for {place}: {end} in epoch {epoch}; \
                  {why}",
                 node_name(host)
             );
-            Finding::at(host, text)
+            Finding::on_host(host, text)
         })
     }
 }
@@ -120,8 +120,8 @@ impl HighWatermarkMonotonic {
 impl Check for HighWatermarkMonotonic {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = history_reset(fact, view) {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some((place, epoch)) = detect_history_reset(fact, view) {
             get_or_default(&mut self.partitions, place).reset_history(epoch);
         }
         fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
@@ -131,7 +131,7 @@ impl Check for HighWatermarkMonotonic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{exposes, served};
+    use crate::broker::in_sync::tests::{fetch_served_event, watermark_event};
 
     fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = HighWatermarkMonotonic::default();
@@ -142,38 +142,46 @@ mod tests {
     #[test]
     fn watermarks_ordered_by_epoch_pass() {
         let events = [
-            (0, exposes(1, 10)),
-            (0, served(1, 4, 10)),
-            (1, exposes(2, 12)),
-            (0, exposes(1, 12)),
-            (0, served(1, 4, 11)),
-            (2, exposes(5, 12)),
-            (2, served(5, 4, 12)),
+            (0, watermark_event(1, 10)),
+            (0, fetch_served_event(1, 4, 10)),
+            (1, watermark_event(2, 12)),
+            (0, watermark_event(1, 12)),
+            (0, fetch_served_event(1, 4, 11)),
+            (2, watermark_event(5, 12)),
+            (2, fetch_served_event(5, 4, 12)),
         ];
         run_check(&events).unwrap();
     }
 
     #[test]
     fn decreasing_watermark_is_a_violation() {
-        let own = run_check(&[(0, exposes(1, 10)), (0, exposes(1, 9))]).unwrap_err();
+        let own =
+            run_check(&[(0, watermark_event(1, 10)), (0, watermark_event(1, 9))]).unwrap_err();
         assert_eq!(
             own,
             "n1 exposed an out-of-order high watermark for t-0: 9 in epoch 1; it had already \
              exposed 10"
         );
-        let next = run_check(&[(0, exposes(1, 10)), (1, exposes(3, 9))]).unwrap_err();
+        let next =
+            run_check(&[(0, watermark_event(1, 10)), (1, watermark_event(3, 9))]).unwrap_err();
         assert_eq!(
             next,
             "n2 exposed an out-of-order high watermark for t-0: 9 in epoch 3; n1 in epoch 1 had \
              already exposed 10"
         );
-        assert!(run_check(&[(0, exposes(1, 10)), (1, served(3, 2, 9))]).is_err());
+        assert!(
+            run_check(&[(0, watermark_event(1, 10)), (1, fetch_served_event(3, 2, 9))]).is_err()
+        );
     }
 
     #[test]
     fn old_leader_passing_successors_first_watermark_is_a_violation() {
-        let old = run_check(&[(0, exposes(1, 10)), (1, exposes(3, 10)), (0, exposes(1, 11))])
-            .unwrap_err();
+        let old = run_check(&[
+            (0, watermark_event(1, 10)),
+            (1, watermark_event(3, 10)),
+            (0, watermark_event(1, 11)),
+        ])
+        .unwrap_err();
         assert_eq!(
             old,
             "n1 exposed an out-of-order high watermark for t-0: 11 in epoch 1; its successor n2 \
@@ -183,11 +191,11 @@ mod tests {
 
     #[test]
     fn check_starts_over_after_history_reset() {
-        let mut marks = Watermarks::default();
-        marks.expose(0, 1, 10, false).unwrap();
+        let mut marks = PartitionWatermarks::default();
+        marks.check_exposed(0, 1, 10, false).unwrap();
         marks.reset_history(2);
-        marks.expose(1, 2, 3, false).unwrap();
-        marks.expose(0, 1, 20, false).expect("epochs before the reset are ignored");
-        assert!(marks.expose(2, 3, 2, false).is_err());
+        marks.check_exposed(1, 2, 3, false).unwrap();
+        marks.check_exposed(0, 1, 20, false).expect("epochs before the reset are ignored");
+        assert!(marks.check_exposed(2, 3, 2, false).is_err());
     }
 }

@@ -13,58 +13,70 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::event::{BrokerEvent, RecordEvent};
-use seed::check::{Check, Fact, Finding, View};
-use seed::evidence::Evidence;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::broker::offsets_unique_and_gapless::partition_of;
-use crate::broker::partition::{PerPartition, get_or_default, history_reset};
-use crate::broker::runs::{RangeMap, RangeSet, Run};
-use crate::common::entry::{always, without_argument};
+use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
+use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "each record of an idempotent producer appears in its partition once, in the producer's order",
-    without_argument::<IdempotentOnce>,
+    make_without_argument::<IdempotentOnce>,
 );
 
 /// The records of a producer in a partition.
 #[derive(Default)]
 struct ProducerRecords {
     /// Maps record numbers to the offsets at which they were read.
-    offsets: RangeMap<()>,
+    offsets_by_record: RangeMap<()>,
     /// The records that the producer abandoned.
     abandoned: RangeSet,
 }
 
 #[derive(Default)]
-struct Partition {
+struct PartitionProducers {
     /// The records of each idempotent producer, by client.
-    clients: BTreeMap<u64, ProducerRecords>,
+    records_by_client: BTreeMap<u64, ProducerRecords>,
     /// Whether a leader may have lost committed records.
-    was_reset: bool,
+    was_history_reset: bool,
 }
 
 impl ProducerRecords {
-    fn record_offsets(&mut self, first: u64, len: u64, offset: u64) -> Result<(), String> {
-        let result = self.offsets.insert(Run { first, len, first_value: offset, tag: () });
+    fn check_and_record_offsets(
+        &mut self,
+        first_key: u64,
+        len: u64,
+        offset: u64,
+    ) -> Result<(), String> {
+        let result = self.offsets_by_record.insert(RangeRun {
+            first_key,
+            len,
+            first_value: offset,
+            tag: (),
+        });
         result.map_err(|conflict| {
             let record = conflict.key;
-            let (_, one) = conflict.old;
-            let (_, other) = conflict.new;
+            let (_, one) = conflict.existing;
+            let (_, other) = conflict.rejected;
             format!("contain a duplicate: record {record} is at offsets {one} and {other}")
         })?;
-        let [Some(run), before, after] = self.offsets.around(first) else { return Ok(()) };
+        let [Some(run), before, after] = self.offsets_by_record.run_and_neighbors(first_key) else {
+            return Ok(());
+        };
         let pairs = [before.map(|before| (before, run)), after.map(|after| (run, after))];
         for (one, next) in pairs.into_iter().flatten() {
             // The last record of `one` must precede the first record of `next`.
-            let is_abandoned = self.abandoned.first_missing(one.first, one.len).is_none();
+            let is_abandoned = self.abandoned.first_missing(one.first_key, one.len).is_none();
             if one.first_value + one.len > next.first_value && !is_abandoned {
                 return Err(format!(
                     "are out of order: record {} is at offset {}, record {} at offset {}",
-                    one.end() - 1,
+                    one.end_key() - 1,
                     one.first_value + one.len - 1,
-                    next.first,
+                    next.first_key,
                     next.first_value
                 ));
             }
@@ -75,7 +87,7 @@ impl ProducerRecords {
 
 #[derive(Default)]
 struct IdempotentOnce {
-    partitions: PerPartition<Partition>,
+    partitions: PerPartition<PartitionProducers>,
     producer_ids: BTreeSet<i64>,
     /// Whether a client has read a record of an idempotent producer.
     any_read: bool,
@@ -87,7 +99,7 @@ impl IdempotentOnce {
     fn on_record_event(&mut self, event: &RecordEvent) -> Result<(), String> {
         let place = partition_of(event);
         let partition = get_or_default(&mut self.partitions, place);
-        let idempotent = |client| partition.clients.contains_key(client);
+        let idempotent = |client| partition.records_by_client.contains_key(client);
         match event {
             RecordEvent::Read { client, .. } => self.any_read |= idempotent(client),
             RecordEvent::Told { client, .. } => self.any_acked |= idempotent(client),
@@ -95,18 +107,20 @@ impl IdempotentOnce {
         }
         match event {
             RecordEvent::Sent { client, idempotent: true, .. } => {
-                partition.clients.entry(*client).or_default();
+                partition.records_by_client.entry(*client).or_default();
             }
             RecordEvent::Failed { client, first, count, .. } => {
-                if let Some(records) = partition.clients.get_mut(client) {
+                if let Some(records) = partition.records_by_client.get_mut(client) {
                     records.abandoned.add(*first, *count);
                 }
             }
-            RecordEvent::Read { client, first, count, offset, .. } if !partition.was_reset => {
-                let records = partition.clients.get_mut(client);
+            RecordEvent::Read { client, first, count, offset, .. }
+                if !partition.was_history_reset =>
+            {
+                let records = partition.records_by_client.get_mut(client);
                 let offset = u64::try_from(*offset);
                 if let (Some(records), Ok(offset)) = (records, offset) {
-                    let outcome = records.record_offsets(*first, *count, offset);
+                    let outcome = records.check_and_record_offsets(*first, *count, offset);
                     return outcome
                         .map_err(|why| format!("{place}: the records of client {client} {why}"));
                 }
@@ -116,7 +130,7 @@ impl IdempotentOnce {
         Ok(())
     }
 
-    fn on_id_assigned(&mut self, host: usize, producer: i64) -> Result<(), String> {
+    fn on_producer_id_assigned(&mut self, host: usize, producer: i64) -> Result<(), String> {
         match self.producer_ids.insert(producer) {
             true => Ok(()),
             false => {
@@ -129,39 +143,41 @@ impl IdempotentOnce {
 impl Check for IdempotentOnce {
     hears!(BrokerEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, _)) = history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).was_reset = true;
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some((place, _)) = detect_history_reset(fact, view) {
+            get_or_default(&mut self.partitions, place).was_history_reset = true;
         }
         let outcome = match (fact.get(), fact.get()) {
             (Some(event), _) => self.on_record_event(event),
             (_, Some(BrokerEvent::ProducerBegins { producer })) => {
-                self.on_id_assigned(fact.host, *producer)
+                self.on_producer_id_assigned(fact.host, *producer)
             }
             _ => Ok(()),
         };
-        outcome.map_err(|text| Finding::at(fact.host, text))
+        outcome.map_err(|text| Finding::on_host(fact.host, text))
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        let why = if self.partitions.values().all(|partition| partition.clients.is_empty()) {
-            "no producer with `idempotent = \"on\"` sent a record"
-        } else if self.any_acked && !self.any_read {
-            "no record of an idempotent producer was read; add a consumer or `acked_never_lost`"
-        } else {
-            return Evidence::default();
-        };
-        Evidence::default().gap(format!("`idempotent_once` checked nothing: {why}"))
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        let why =
+            if self.partitions.values().all(|partition| partition.records_by_client.is_empty()) {
+                "no producer with `idempotent = \"on\"` sent a record"
+            } else if self.any_acked && !self.any_read {
+                "no record of an idempotent producer was read; add a consumer or `acked_never_lost`"
+            } else {
+                return CheckEvidence::default();
+            };
+        CheckEvidence::default()
+            .with_vacuity_reason(format!("`idempotent_once` checked nothing: {why}"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::place;
+    use crate::broker::in_sync::tests::test_partition;
 
-    fn sent(client: u64, idempotent: bool) -> RecordEvent {
-        let place = place();
+    fn sent_event(client: u64, idempotent: bool) -> RecordEvent {
+        let place = test_partition();
         let first = 0;
         let count = 100;
         let acks = -1;
@@ -169,8 +185,8 @@ mod tests {
         RecordEvent::Sent { place, client, first, count, acks, idempotent, since_ns }
     }
 
-    fn abandoned(first: u64, count: u64) -> RecordEvent {
-        let place = place();
+    fn abandoned_event(first: u64, count: u64) -> RecordEvent {
+        let place = test_partition();
         let client = 7;
         let unknown = true;
         let code = 0;
@@ -178,8 +194,8 @@ mod tests {
         RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
     }
 
-    fn read(client: u64, first: u64, count: u64, offset: i64) -> RecordEvent {
-        let place = place();
+    fn read_event(client: u64, first: u64, count: u64, offset: i64) -> RecordEvent {
+        let place = test_partition();
         let watermark = 0;
         let back = false;
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
@@ -188,21 +204,27 @@ mod tests {
     /// Client 7 is idempotent, client 8 is not.
     fn run_check(events: &[RecordEvent]) -> Result<(), String> {
         let mut check = IdempotentOnce::default();
-        let all = [sent(7, true), sent(8, false)].into_iter().chain(events.iter().cloned());
+        let all =
+            [sent_event(7, true), sent_event(8, false)].into_iter().chain(events.iter().cloned());
         all.into_iter().try_for_each(|event| check.on_record_event(&event))
     }
 
     #[test]
     fn rereading_records_at_same_offsets_passes() {
-        run_check(&[read(7, 0, 5, 10), read(7, 9, 3, 20), read(7, 0, 5, 10), read(7, 5, 4, 16)])
-            .unwrap();
-        run_check(&[read(8, 0, 5, 10), read(8, 0, 5, 20), read(8, 7, 1, 3)])
+        run_check(&[
+            read_event(7, 0, 5, 10),
+            read_event(7, 9, 3, 20),
+            read_event(7, 0, 5, 10),
+            read_event(7, 5, 4, 16),
+        ])
+        .unwrap();
+        run_check(&[read_event(8, 0, 5, 10), read_event(8, 0, 5, 20), read_event(8, 7, 1, 3)])
             .expect("a non-idempotent producer has no guarantee");
     }
 
     #[test]
     fn duplicate_record_is_a_violation() {
-        let text = run_check(&[read(7, 0, 5, 10), read(7, 3, 2, 15)]).unwrap_err();
+        let text = run_check(&[read_event(7, 0, 5, 10), read_event(7, 3, 2, 15)]).unwrap_err();
         assert_eq!(
             text,
             "t-0: the records of client 7 contain a duplicate: record 3 is at offsets 13 and 15"
@@ -211,30 +233,34 @@ mod tests {
 
     #[test]
     fn reordering_is_detected_in_either_read_order() {
-        let text = run_check(&[read(7, 5, 2, 10), read(7, 0, 5, 12)]).unwrap_err();
+        let text = run_check(&[read_event(7, 5, 2, 10), read_event(7, 0, 5, 12)]).unwrap_err();
         assert_eq!(
             text,
             "t-0: the records of client 7 are out of order: record 4 is at offset 16, record 5 \
              at offset 10"
         );
-        assert!(run_check(&[read(7, 0, 5, 12), read(7, 5, 2, 10)]).is_err());
+        assert!(run_check(&[read_event(7, 0, 5, 12), read_event(7, 5, 2, 10)]).is_err());
     }
 
     #[test]
     fn abandoned_batch_may_arrive_late_but_only_once() {
-        run_check(&[read(7, 5, 2, 10), abandoned(0, 5), read(7, 0, 5, 12)]).unwrap();
-        let late = [read(7, 5, 2, 10), abandoned(0, 2), read(7, 0, 5, 12)];
+        run_check(&[read_event(7, 5, 2, 10), abandoned_event(0, 5), read_event(7, 0, 5, 12)])
+            .unwrap();
+        let late = [read_event(7, 5, 2, 10), abandoned_event(0, 2), read_event(7, 0, 5, 12)];
         assert!(run_check(&late).is_err(), "only part of the range was abandoned");
-        assert!(run_check(&[abandoned(0, 5), read(7, 0, 5, 12), read(7, 0, 5, 22)]).is_err());
+        assert!(
+            run_check(&[abandoned_event(0, 5), read_event(7, 0, 5, 12), read_event(7, 0, 5, 22)])
+                .is_err()
+        );
     }
 
     #[test]
     fn producer_id_is_assigned_only_once() {
         let mut check = IdempotentOnce::default();
-        check.on_id_assigned(0, 5).unwrap();
-        check.on_id_assigned(1, 6).unwrap();
+        check.on_producer_id_assigned(0, 5).unwrap();
+        check.on_producer_id_assigned(1, 6).unwrap();
         assert_eq!(
-            check.on_id_assigned(2, 5).unwrap_err(),
+            check.on_producer_id_assigned(2, 5).unwrap_err(),
             "n3 assigned producer id 5 a second time"
         );
     }

@@ -1,4 +1,4 @@
-//! A `sometimes` check: a leader's ISR grew. A sweep in which this never happens has not tested
+//! A `sometimes_check` check: a leader's ISR grew. A sweep in which this never happens has not tested
 //! that replicas catch up and rejoin the ISR.
 //!
 //! A new leader's initial ISR is not a change, and events after the final fault are ignored.
@@ -7,18 +7,18 @@
 use std::cmp::Ordering;
 
 use broker::event::BrokerEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::broker::isr_shrunk::isr_size_changes;
+use crate::broker::isr_shrunk::isr_resize_predicate;
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition =
-    sometimes("a replica that had fallen behind rejoined the ISR", |a| {
-        event_counter::<BrokerEvent>(a, predicate())
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a replica that had fallen behind rejoined the ISR", |a| {
+        event_counter::<BrokerEvent>(a, isr_expanded_predicate())
     });
 
-fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
-    isr_size_changes(Ordering::Greater)
+fn isr_expanded_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
+    isr_resize_predicate(Ordering::Greater)
 }

@@ -18,47 +18,49 @@
 use std::collections::BTreeSet;
 
 use broker::event::BrokerEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::in_sync::IsrTracker;
 use crate::broker::partition::{
-    EpochFloor, PerPartition, broker_names, broker_on, get_or_default, has_corrupted_disk,
-    history_reset, host_of,
+    EpochFloor, PerPartition, broker_id_of_host, detect_history_reset, format_broker_names,
+    get_or_default, has_corrupted_disk, host_of_broker,
 };
-use crate::common::entry::always;
+use crate::common::entry::always_check;
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "acks=all waits for the whole ISR, which has at least min.insync.replicas members, and no \
      replica joins the ISR or becomes leader while it lacks records visible to consumers; \
      `unclean` in parentheses allows unclean leader elections",
-    make,
+    make_check,
 );
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     match argument {
         None => Ok(Box::new(IsrRules::default())),
-        Some("unclean") => Ok(Box::new(IsrRules { allows_unclean: true, ..IsrRules::default() })),
+        Some("unclean") => {
+            Ok(Box::new(IsrRules { allows_unclean_election: true, ..IsrRules::default() }))
+        }
         Some(text) => Err(format!("expected `isr_rules` or `isr_rules(unclean)`, not `({text})`")),
     }
 }
 
 /// The replicas that may be in a partition's ISR.
 #[derive(Default)]
-struct Partition {
-    floor: EpochFloor,
+struct PartitionIsr {
+    epoch_floor: EpochFloor,
     /// The latest epoch that a leader has started.
-    epoch: i32,
+    latest_epoch: i32,
     /// The ISR according to the latest leader. Empty until the first leader starts.
     isr: Vec<i32>,
     /// The brokers in ISRs that the leader has proposed since `isr` last changed.
-    proposed: BTreeSet<i32>,
+    proposed_brokers: BTreeSet<i32>,
     /// The highest high watermark that any leader has exposed.
     max_watermark: i64,
 }
 
-impl Partition {
+impl PartitionIsr {
     fn on_leader_begins(
         &mut self,
         host: usize,
@@ -66,25 +68,25 @@ impl Partition {
         isr: &[i32],
         unclean: bool,
     ) -> Result<(), String> {
-        let leader = broker_on(host);
+        let leader = broker_id_of_host(host);
         if !isr.contains(&leader) {
             return Err(format!(
                 "became leader but is not in its own ISR; the ISR is {}",
-                broker_names(isr)
+                format_broker_names(isr)
             ));
         }
-        if epoch < self.epoch {
+        if epoch < self.latest_epoch {
             return Ok(());
         }
         let had_leader = !self.isr.is_empty();
-        let was_in_isr = self.isr.contains(&leader) || self.proposed.contains(&leader);
+        let was_in_isr = self.isr.contains(&leader) || self.proposed_brokers.contains(&leader);
         let before = std::mem::replace(&mut self.isr, isr.to_vec());
-        self.epoch = epoch;
-        self.proposed.clear();
+        self.latest_epoch = epoch;
+        self.proposed_brokers.clear();
         match had_leader && !was_in_isr && !unclean {
             true => Err(format!(
                 "became leader but was not in the previous ISR; that ISR was {}",
-                broker_names(&before)
+                format_broker_names(&before)
             )),
             false => Ok(()),
         }
@@ -92,16 +94,16 @@ impl Partition {
 
     /// Forgets an ISR from before `epoch`, because it belonged to a deleted topic.
     fn on_topic_deleted(&mut self, epoch: i32) {
-        if self.epoch < epoch {
+        if self.latest_epoch < epoch {
             self.isr.clear();
-            self.proposed.clear();
+            self.proposed_brokers.clear();
         }
     }
 
     fn on_isr_changed(&mut self, epoch: i32, isr: &[i32]) {
-        if epoch == self.epoch {
+        if epoch == self.latest_epoch {
             self.isr = isr.to_vec();
-            self.proposed.clear();
+            self.proposed_brokers.clear();
         }
     }
 }
@@ -109,22 +111,22 @@ impl Partition {
 #[derive(Default)]
 struct IsrRules {
     /// Whether unclean leader elections are allowed.
-    allows_unclean: bool,
-    in_sync: IsrTracker,
-    partitions: PerPartition<Partition>,
+    allows_unclean_election: bool,
+    isr_tracker: IsrTracker,
+    partitions: PerPartition<PartitionIsr>,
 }
 
 impl IsrRules {
     fn reset_history(&mut self, place: &broker::PartitionId, epoch: i32) {
-        self.in_sync.reset_history(place, epoch);
+        self.isr_tracker.reset_history(place, epoch);
         let partition = get_or_default(&mut self.partitions, place);
-        partition.floor.raise(epoch);
+        partition.epoch_floor.raise(epoch);
         partition.max_watermark = 0;
     }
 
     /// Returns a violation text if the ISR change adds a replica that lacks records below the high
     /// watermark.
-    fn check_joins(
+    fn check_isr_additions(
         &self,
         (host, event): (usize, &BrokerEvent),
         is_corrupted: impl Fn(usize) -> bool,
@@ -133,12 +135,13 @@ impl IsrRules {
             return None;
         };
         let partition = self.partitions.get(place)?;
-        if !partition.floor.includes(*epoch) {
+        if !partition.epoch_floor.includes(*epoch) {
             return None;
         }
-        let old_isr = self.in_sync.leader_isr(place, host, *epoch).unwrap_or(&[]);
-        let joining = isr.iter().filter(|b| !old_isr.contains(b) && !is_corrupted(host_of(**b)));
-        for broker in joining.filter(|b| **b != broker_on(host)) {
+        let old_isr = self.isr_tracker.leader_isr(place, host, *epoch).unwrap_or(&[]);
+        let joining =
+            isr.iter().filter(|b| !old_isr.contains(b) && !is_corrupted(host_of_broker(**b)));
+        for broker in joining.filter(|b| **b != broker_id_of_host(host)) {
             let known_end = ends.iter().find(|(b, _)| b == broker).map_or(0, |(_, end)| *end);
             if known_end < *watermark {
                 return Some(format!(
@@ -146,7 +149,7 @@ impl IsrRules {
                      watermark is {watermark}"
                 ));
             }
-            let durable = self.in_sync.durable_end(place, *broker);
+            let durable = self.isr_tracker.durable_end(place, *broker);
             if durable < partition.max_watermark {
                 return Some(format!(
                     "added n{broker} to the ISR although it is durable only before offset \
@@ -174,7 +177,7 @@ impl IsrRules {
             ));
         }
         let (broker, durable) =
-            self.in_sync.find_lagging((place, host, *epoch), last + 1, is_corrupted)?;
+            self.isr_tracker.find_lagging_replica((place, host, *epoch), last + 1, is_corrupted)?;
         Some(format!(
             "acknowledged offset {last}, but in-sync replica n{broker} is durable only before \
              offset {durable}"
@@ -189,7 +192,7 @@ impl IsrRules {
     ) -> Result<(), Finding> {
         let (place, violation) = match event {
             BrokerEvent::LeaderBegins { place, epoch, isr, unclean, .. } => {
-                let excused = *unclean && self.allows_unclean;
+                let excused = *unclean && self.allows_unclean_election;
                 let partition = get_or_default(&mut self.partitions, place);
                 let error = partition.on_leader_begins(host, *epoch, isr, excused).err();
                 let unclean_text = "was elected though it was not in sync".to_string();
@@ -201,32 +204,32 @@ impl IsrRules {
             }
             BrokerEvent::IsrAsked { place, epoch, isr } => {
                 let partition = get_or_default(&mut self.partitions, place);
-                if *epoch == partition.epoch {
-                    partition.proposed.extend(isr);
+                if *epoch == partition.latest_epoch {
+                    partition.proposed_brokers.extend(isr);
                 }
                 (place, None)
             }
             BrokerEvent::IsrChanged { place, epoch, isr, .. } => {
-                let early = self.check_joins((host, event), is_corrupted);
+                let early = self.check_isr_additions((host, event), is_corrupted);
                 get_or_default(&mut self.partitions, place).on_isr_changed(*epoch, isr);
                 (place, early)
             }
             BrokerEvent::Watermark { place, epoch, end, leads: true } => {
                 let partition = get_or_default(&mut self.partitions, place);
-                if partition.floor.includes(*epoch) {
+                if partition.epoch_floor.includes(*epoch) {
                     partition.max_watermark = partition.max_watermark.max(*end);
                 }
                 (place, None)
             }
             BrokerEvent::Acked { place, .. } => (place, self.check_ack(host, event, is_corrupted)),
             _ => {
-                self.in_sync.observe(host, event);
+                self.isr_tracker.observe(host, event);
                 return Ok(());
             }
         };
-        self.in_sync.observe(host, event);
+        self.isr_tracker.observe(host, event);
         violation.map_or(Ok(()), |why| {
-            Err(Finding::at(host, format!("{place}: {} {why}", node_name(host))))
+            Err(Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
         })
     }
 }
@@ -234,9 +237,9 @@ impl IsrRules {
 impl Check for IsrRules {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get() else { return Ok(()) };
-        if let Some((place, epoch)) = history_reset(fact, view) {
+        if let Some((place, epoch)) = detect_history_reset(fact, view) {
             self.reset_history(place, epoch);
         }
         self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
@@ -247,11 +250,12 @@ impl Check for IsrRules {
 mod tests {
     use super::*;
     use crate::broker::in_sync::tests::{
-        acked, exposes, isr_changed, leader_begins, place, synced,
+        isr_changed_event, leader_begins_event, log_synced_event, produce_acked_event,
+        test_partition, watermark_event,
     };
 
-    fn isr_proposed(epoch: i32, isr: &[i32]) -> BrokerEvent {
-        BrokerEvent::IsrAsked { place: place(), epoch, isr: isr.to_vec() }
+    fn isr_proposed_event(epoch: i32, isr: &[i32]) -> BrokerEvent {
+        BrokerEvent::IsrAsked { place: test_partition(), epoch, isr: isr.to_vec() }
     }
 
     fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
@@ -264,28 +268,41 @@ mod tests {
 
     /// n1 is the leader, n2 is in the ISR and n3 is not. Their logs are durable before offsets 20,
     /// 10 and 5.
-    fn after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        let lead = leader_begins(3, 0, &[1, 2]);
-        let cluster = vec![(0, lead), (0, synced(20)), (1, synced(10)), (2, synced(5))];
+    fn run_check_after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+        let lead = leader_begins_event(3, 0, &[1, 2]);
+        let cluster = vec![
+            (0, lead),
+            (0, log_synced_event(20)),
+            (1, log_synced_event(10)),
+            (2, log_synced_event(5)),
+        ];
         run_check(&[cluster, events.to_vec()].concat())
     }
 
     #[test]
     fn acks_all_waits_for_whole_isr() {
-        after_setup(&[(0, acked(3, 9, -1)), (0, acked(3, 19, 1))]).unwrap();
-        let text = after_setup(&[(0, acked(3, 10, -1))]).unwrap_err();
+        run_check_after_setup(&[
+            (0, produce_acked_event(3, 9, -1)),
+            (0, produce_acked_event(3, 19, 1)),
+        ])
+        .unwrap();
+        let text = run_check_after_setup(&[(0, produce_acked_event(3, 10, -1))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n1 acknowledged offset 10, but in-sync replica n2 is durable only before \
              offset 10"
         );
-        assert!(after_setup(&[(0, acked(3, 20, -1))]).unwrap_err().contains("in-sync replica n1"));
+        assert!(
+            run_check_after_setup(&[(0, produce_acked_event(3, 20, -1))])
+                .unwrap_err()
+                .contains("in-sync replica n1")
+        );
     }
 
     #[test]
     fn acks_all_requires_min_insync_replicas() {
         let acked = |isr| {
-            let place = place();
+            let place = test_partition();
             let epoch = 3;
             let first = 0;
             let last = 0;
@@ -294,17 +311,21 @@ mod tests {
             let repeated = false;
             BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated }
         };
-        after_setup(&[(0, acked(2))]).unwrap();
-        let text = after_setup(&[(0, acked(1))]).unwrap_err();
+        run_check_after_setup(&[(0, acked(2))]).unwrap();
+        let text = run_check_after_setup(&[(0, acked(1))]).unwrap_err();
         assert!(text.ends_with("with an ISR of size 1; min.insync.replicas is 2"), "{text}");
     }
 
     #[test]
     fn leader_shrinking_isr_without_controller_is_caught() {
-        let shrunk = isr_changed(3, &[(1, 20)], 10);
-        after_setup(&[(0, shrunk.clone()), (0, acked(3, 19, -1))]).expect("the controller agreed");
-        after_setup(&[(0, acked(3, 19, -1))]).expect_err("the ISR never shrank");
-        let elected = after_setup(&[(0, shrunk), (1, leader_begins(4, 10, &[1, 2]))]).unwrap_err();
+        let shrunk = isr_changed_event(3, &[(1, 20)], 10);
+        run_check_after_setup(&[(0, shrunk.clone()), (0, produce_acked_event(3, 19, -1))])
+            .expect("the controller agreed");
+        run_check_after_setup(&[(0, produce_acked_event(3, 19, -1))])
+            .expect_err("the ISR never shrank");
+        let elected =
+            run_check_after_setup(&[(0, shrunk), (1, leader_begins_event(4, 10, &[1, 2]))])
+                .unwrap_err();
         assert_eq!(
             elected,
             "t-0: n2 became leader but was not in the previous ISR; that ISR was n1"
@@ -313,16 +334,20 @@ mod tests {
 
     #[test]
     fn isr_of_deleted_topic_is_forgotten() {
-        let new = leader_begins(5, 0, &[3]);
-        after_setup(&[(2, new.clone())]).unwrap_err();
-        after_setup(&[(0, BrokerEvent::Deleted { place: place(), epoch: 5 }), (2, new)]).unwrap();
+        let new = leader_begins_event(5, 0, &[3]);
+        run_check_after_setup(&[(2, new.clone())]).unwrap_err();
+        run_check_after_setup(&[
+            (0, BrokerEvent::Deleted { place: test_partition(), epoch: 5 }),
+            (2, new),
+        ])
+        .unwrap();
     }
 
     #[test]
     fn joining_replica_must_have_all_visible_records() {
         let joins = |end, watermark, exposed| {
-            let isr = isr_changed(3, &[(1, 20), (2, 10), (3, end)], watermark);
-            after_setup(&[(0, exposes(3, exposed)), (0, isr)])
+            let isr = isr_changed_event(3, &[(1, 20), (2, 10), (3, end)], watermark);
+            run_check_after_setup(&[(0, watermark_event(3, exposed)), (0, isr)])
         };
         joins(5, 5, 5).unwrap();
         assert!(
@@ -344,40 +369,49 @@ mod tests {
 
     #[test]
     fn leader_must_be_in_current_and_previous_isr() {
-        after_setup(&[(1, leader_begins(4, 10, &[1, 2]))]).unwrap();
-        after_setup(&[(0, isr_proposed(3, &[1, 2, 3])), (2, leader_begins(4, 5, &[3]))])
-            .expect("the controller may have accepted the proposal");
-        let text = after_setup(&[(2, leader_begins(4, 5, &[3]))]).unwrap_err();
+        run_check_after_setup(&[(1, leader_begins_event(4, 10, &[1, 2]))]).unwrap();
+        run_check_after_setup(&[
+            (0, isr_proposed_event(3, &[1, 2, 3])),
+            (2, leader_begins_event(4, 5, &[3])),
+        ])
+        .expect("the controller may have accepted the proposal");
+        let text = run_check_after_setup(&[(2, leader_begins_event(4, 5, &[3]))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n3 became leader but was not in the previous ISR; that ISR was n1 n2"
         );
         assert!(
-            after_setup(&[(1, leader_begins(4, 5, &[1]))]).unwrap_err().ends_with("the ISR is n1")
+            run_check_after_setup(&[(1, leader_begins_event(4, 5, &[1]))])
+                .unwrap_err()
+                .ends_with("the ISR is n1")
         );
-        after_setup(&[(1, leader_begins(2, 5, &[2, 3]))])
+        run_check_after_setup(&[(1, leader_begins_event(2, 5, &[2, 3]))])
             .expect("a later epoch has already started");
     }
 
     #[test]
     fn unclean_leader_is_a_violation_unless_allowed() {
         let run = |unclean| {
-            let mut check = IsrRules { allows_unclean: unclean, ..IsrRules::default() };
-            check.check_event(0, &leader_begins(3, 0, &[1, 2]), |_| false).unwrap();
-            let place = place();
+            let mut check = IsrRules { allows_unclean_election: unclean, ..IsrRules::default() };
+            check.check_event(0, &leader_begins_event(3, 0, &[1, 2]), |_| false).unwrap();
+            let place = test_partition();
             let isr = vec![3];
             let elected = BrokerEvent::LeaderBegins { place, epoch: 4, end: 5, isr, unclean: true };
             check.check_event(2, &elected, |_| false)
         };
         run(true).unwrap();
         assert!(run(false).is_err());
-        assert!(make(Some("unclean")).is_ok() && make(Some("clean")).is_err());
+        assert!(make_check(Some("unclean")).is_ok() && make_check(Some("clean")).is_err());
     }
 
     #[test]
     fn replica_with_corrupted_disk_is_ignored() {
         let mut check = IsrRules::default();
-        let events = [(0, leader_begins(3, 0, &[1, 2])), (0, synced(20)), (0, acked(3, 9, -1))];
+        let events = [
+            (0, leader_begins_event(3, 0, &[1, 2])),
+            (0, log_synced_event(20)),
+            (0, produce_acked_event(3, 9, -1)),
+        ];
         for (host, event) in events {
             check.check_event(host, &event, |host| host == 1).unwrap();
         }

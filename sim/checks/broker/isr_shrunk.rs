@@ -1,4 +1,4 @@
-//! A `sometimes` check: a leader's ISR shrank. A sweep in which this never happens has not tested
+//! A `sometimes_check` check: a leader's ISR shrank. A sweep in which this never happens has not tested
 //! that a partition keeps working without a lagging or dead replica.
 //!
 //! A new leader's initial ISR is not a change, and events after the final fault are ignored.
@@ -8,23 +8,24 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition = sometimes("a leader removed a replica from the ISR", |a| {
-    event_counter::<BrokerEvent>(a, predicate())
-});
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a leader removed a replica from the ISR", |a| {
+        event_counter::<BrokerEvent>(a, isr_shrunk_predicate())
+    });
 
-fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
-    isr_size_changes(Ordering::Less)
+fn isr_shrunk_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
+    isr_resize_predicate(Ordering::Less)
 }
 
 /// Returns a predicate that matches when a leader's ISR shrinks (`Less`) or grows (`Greater`).
-pub fn isr_size_changes(direction: Ordering) -> impl FnMut(&Fact<'_>) -> bool {
+pub fn isr_resize_predicate(direction: Ordering) -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The ISR size, by partition and leader.
     let mut sizes = PerPartition::<BTreeMap<usize, usize>>::default();
     move |fact| match fact.get() {
@@ -45,18 +46,19 @@ mod tests {
     use host::Event;
 
     use super::*;
-    use crate::broker::in_sync::tests::{isr_changed, leader_begins};
-    use crate::common::counter::tests::count;
+    use crate::broker::in_sync::tests::{isr_changed_event, leader_begins_event};
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn initial_isr_is_not_a_change() {
-        let two = leader_begins(1, 0, &[1, 2]);
-        let three = leader_begins(2, 0, &[1, 2, 3]);
-        let one = isr_changed(2, &[(1, 0)], 0);
-        let more = isr_changed(2, &[(1, 0), (2, 0)], 0);
+        let two = leader_begins_event(1, 0, &[1, 2]);
+        let three = leader_begins_event(2, 0, &[1, 2, 3]);
+        let one = isr_changed_event(2, &[(1, 0)], 0);
+        let more = isr_changed_event(2, &[(1, 0), (2, 0)], 0);
         for direction in [Ordering::Less, Ordering::Greater] {
-            let counts =
-                |events: &[(usize, &dyn Event)]| count(isr_size_changes(direction), events);
+            let counts = |events: &[(usize, &dyn Event)]| {
+                count_matching_events(isr_resize_predicate(direction), events)
+            };
             assert_eq!(counts(&[(0, &three), (0, &two), (0, &three)]), 0);
             assert_eq!(counts(&[(0, &three), (0, &one), (0, &more)]), 1);
             assert_eq!(counts(&[(0, &two), (0, &more)]), 0);

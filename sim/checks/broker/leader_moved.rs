@@ -1,23 +1,23 @@
-//! A `sometimes` check: a partition's leadership moved to another broker. A sweep in which this
+//! A `sometimes_check` check: a partition's leadership moved to another broker. A sweep in which this
 //! never happens has tested no partition leader election after the first.
 //!
 //! Neither the first leader nor the same broker in a new epoch counts as a move. Events after the
 //! final fault are ignored.
 
 use broker::event::BrokerEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition =
-    sometimes("a partition's leadership moved to another broker", |a| {
-        event_counter::<BrokerEvent>(a, predicate())
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a partition's leadership moved to another broker", |a| {
+        event_counter::<BrokerEvent>(a, leader_move_predicate())
     });
 
-fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
+fn leader_move_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     let mut leaders = PerPartition::<Option<usize>>::default();
     move |fact| {
         let Some(BrokerEvent::LeaderBegins { place, .. }) = fact.get() else { return false };
@@ -30,15 +30,21 @@ fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::leader_begins;
-    use crate::common::counter::tests::count;
+    use crate::broker::in_sync::tests::leader_begins_event;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn only_a_different_broker_counts_as_a_move() {
-        let epochs =
-            [leader_begins(1, 0, &[1]), leader_begins(2, 0, &[1]), leader_begins(3, 0, &[2])];
+        let epochs = [
+            leader_begins_event(1, 0, &[1]),
+            leader_begins_event(2, 0, &[1]),
+            leader_begins_event(3, 0, &[2]),
+        ];
         let [first, again, other] = &epochs;
-        assert_eq!(count(predicate(), &[(0, first), (0, again)]), 0);
-        assert_eq!(count(predicate(), &[(0, first), (0, again), (1, other)]), 1);
+        assert_eq!(count_matching_events(leader_move_predicate(), &[(0, first), (0, again)]), 0);
+        assert_eq!(
+            count_matching_events(leader_move_predicate(), &[(0, first), (0, again), (1, other)]),
+            1
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A `sometimes` check: two brokers both considered themselves leader of a partition. A sweep in
+//! A `sometimes_check` check: two brokers both considered themselves leader of a partition. A sweep in
 //! which this never happens has not tested a deposed leader that is unaware of its successor, which
 //! is the case that leader epochs exist for.
 //!
@@ -9,20 +9,20 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 use crate::common::node::termination_cause;
 
-pub const WORD: CheckDefinition =
-    sometimes("two brokers considered themselves leader of a partition at the same time", |a| {
-        event_counter::<BrokerEvent>(a, predicate())
-    });
+pub const DEFINITION: CheckDefinition = sometimes_check(
+    "two brokers considered themselves leader of a partition at the same time",
+    |a| event_counter::<BrokerEvent>(a, leader_overlap_predicate()),
+);
 
-fn predicate() -> impl FnMut(&Fact<'_>) -> bool {
+fn leader_overlap_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The epoch of each current leader, by partition and host.
     let mut partitions = PerPartition::<BTreeMap<usize, i32>>::default();
     move |fact| {
@@ -54,20 +54,29 @@ mod tests {
     use seed::event::KernelEvent;
 
     use super::*;
-    use crate::broker::in_sync::tests::{leader_begins, place};
-    use crate::common::counter::tests::count;
+    use crate::broker::in_sync::tests::{leader_begins_event, test_partition};
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn leader_overlaps_until_it_steps_down_or_dies() {
-        let one = leader_begins(1, 0, &[1]);
-        let two = leader_begins(2, 0, &[2]);
-        let ends = BrokerEvent::LeaderEnds { place: place(), epoch: 1 };
+        let one = leader_begins_event(1, 0, &[1]);
+        let two = leader_begins_event(2, 0, &[2]);
+        let ends = BrokerEvent::LeaderEnds { place: test_partition(), epoch: 1 };
         let dies = KernelEvent::Crashed { tasks: 1 };
-        assert_eq!(count(predicate(), &[(0, &one), (1, &two), (0, &ends)]), 1);
-        assert_eq!(count(predicate(), &[(0, &one), (0, &ends), (1, &two)]), 0);
-        assert_eq!(count(predicate(), &[(0, &one), (0, &dies), (1, &two)]), 0);
         assert_eq!(
-            count(predicate(), &[(0, &one), (0, &two)]),
+            count_matching_events(leader_overlap_predicate(), &[(0, &one), (1, &two), (0, &ends)]),
+            1
+        );
+        assert_eq!(
+            count_matching_events(leader_overlap_predicate(), &[(0, &one), (0, &ends), (1, &two)]),
+            0
+        );
+        assert_eq!(
+            count_matching_events(leader_overlap_predicate(), &[(0, &one), (0, &dies), (1, &two)]),
+            0
+        );
+        assert_eq!(
+            count_matching_events(leader_overlap_predicate(), &[(0, &one), (0, &two)]),
             0,
             "the same broker in a new epoch"
         );

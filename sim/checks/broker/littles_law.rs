@@ -11,28 +11,28 @@
 
 use broker::event::RecordEvent;
 use seed::Time;
-use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::KernelEvent;
-use seed::evidence::Evidence;
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::broker::flow::Flow;
-use crate::common::entry::{always, without_argument};
+use crate::broker::flow::InFlightTracker;
+use crate::common::entry::{always_check, make_without_argument};
 
 /// The allowed difference between the two sides, in thousandths of the left side.
 const TOLERANCE_PER_MILLE: u64 = 50;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "the mean number of records in flight equals their rate times their latency, within 5%",
-    without_argument::<LittlesLaw>,
+    make_without_argument::<LittlesLaw>,
 );
 
 #[derive(Default)]
-struct LittlesLaw(Flow);
+struct LittlesLaw(InFlightTracker);
 
 impl LittlesLaw {
-    fn compare(&self, now: Time) -> Result<(), String> {
-        let Some((measured, predicted)) = self.0.mean_in_flight(now) else { return Ok(()) };
+    fn check_within_tolerance(&self, now: Time) -> Result<(), String> {
+        let Some((measured, predicted)) = self.0.mean_in_flight_milli(now) else { return Ok(()) };
         if predicted == 0
             || measured.abs_diff(predicted).saturating_mul(1000)
                 <= measured.saturating_mul(TOLERANCE_PER_MILLE)
@@ -51,23 +51,24 @@ impl LittlesLaw {
 impl Check for LittlesLaw {
     hears!(KernelEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         self.0.observe(fact, view);
         Ok(())
     }
 
-    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
-        match self.compare(view.now()) {
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        match self.check_within_tolerance(view.now()) {
             Ok(()) => Conclusion::Holds,
             Err(text) => Conclusion::Violated(Finding { hosts: Vec::new(), text }),
         }
     }
 
-    fn evidence(&self, view: &View<'_>) -> Evidence {
-        match self.0.mean_in_flight(view.now()) {
-            Some(_) if self.0.records_acked + self.0.records_failed > 0 => Evidence::default(),
-            _ => Evidence::default()
-                .gap("`littles_law` checked nothing: no record completed during the load"),
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        match self.0.mean_in_flight_milli(view.now()) {
+            Some(_) if self.0.records_acked + self.0.records_failed > 0 => CheckEvidence::default(),
+            _ => CheckEvidence::default().with_vacuity_reason(
+                "`littles_law` checked nothing: no record completed during the load",
+            ),
         }
     }
 }
@@ -75,13 +76,15 @@ impl Check for LittlesLaw {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::flow::tests::flow;
+    use crate::broker::flow::tests::tracker_from_batches;
 
     #[test]
     fn steady_load_satisfies_the_law() {
         let steady: Vec<_> = (0..100).map(|i| (1, 10, [i * 10, i * 10 + 2, i * 10 + 8])).collect();
-        LittlesLaw(flow(&steady, 1000)).compare(0).unwrap();
-        LittlesLaw(flow(&[], 1000)).compare(0).expect("no record completed");
+        LittlesLaw(tracker_from_batches(&steady, 1000)).check_within_tolerance(0).unwrap();
+        LittlesLaw(tracker_from_batches(&[], 1000))
+            .check_within_tolerance(0)
+            .expect("no record completed");
     }
 
     #[test]
@@ -89,7 +92,8 @@ mod tests {
         let mut batches: Vec<_> =
             (0..100).map(|i| (1, 10, [i * 10, i * 10 + 2, i * 10 + 8])).collect();
         batches.push((2, 1, [200, 200, 5000]));
-        let text = LittlesLaw(flow(&batches, 1000)).compare(0).unwrap_err();
+        let text =
+            LittlesLaw(tracker_from_batches(&batches, 1000)).check_within_tolerance(0).unwrap_err();
         assert_eq!(
             text,
             "8.800 records were in flight on average, but rate times latency is 8.000"

@@ -1,36 +1,36 @@
-//! A `sometimes` check: a replica truncated records that its leader does not have. A sweep in which
+//! A `sometimes_check` check: a replica truncated records that its leader does not have. A sweep in which
 //! this never happens has not tested that diverged logs are reconciled.
 //!
 //! Every truncation before the final fault counts. `replicas_equal_below_high_watermark` checks
 //! that no visible record is truncated.
 
 use broker::event::BrokerEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition =
-    sometimes("a replica truncated records that its leader does not have", |a| {
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a replica truncated records that its leader does not have", |a| {
         event_counter::<BrokerEvent>(a, is_truncation)
     });
 
-fn is_truncation(fact: &Fact<'_>) -> bool {
+fn is_truncation(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(BrokerEvent::Truncated { .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{opened, truncated};
-    use crate::common::counter::tests::count;
+    use crate::broker::in_sync::tests::{log_opened_event, log_truncated_event};
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn truncation_counts_but_lost_tail_does_not() {
-        let truncation = truncated(4, 2);
-        let opened = opened(4);
-        assert_eq!(count(is_truncation, &[(0, &opened)]), 0);
-        assert_eq!(count(is_truncation, &[(0, &truncation), (1, &truncation)]), 2);
+        let truncation = log_truncated_event(4, 2);
+        let opened = log_opened_event(4);
+        assert_eq!(count_matching_events(is_truncation, &[(0, &opened)]), 0);
+        assert_eq!(count_matching_events(is_truncation, &[(0, &truncation), (1, &truncation)]), 2);
     }
 }

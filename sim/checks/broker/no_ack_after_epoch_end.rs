@@ -12,32 +12,32 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, history_reset};
-use crate::common::entry::{always, without_argument};
+use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "only a leader acknowledges records, and every later leader starts with all records that \
      were acknowledged with acks=all",
-    without_argument::<NoAckAfterEpochEnd>,
+    make_without_argument::<NoAckAfterEpochEnd>,
 );
 
 #[derive(Default)]
-struct Epochs {
-    floor: EpochFloor,
+struct PartitionEpochs {
+    epoch_floor: EpochFloor,
     /// The boot and epoch of each host that considers itself leader.
-    leaders: BTreeMap<usize, (u32, i32)>,
+    current_leaders: BTreeMap<usize, (u32, i32)>,
     /// For each epoch, the leader's log end offset when it started, and the leader's host.
-    initial_ends: BTreeMap<i32, (i64, usize)>,
+    initial_end_offsets: BTreeMap<i32, (i64, usize)>,
     /// For each epoch, the last offset acknowledged with acks=all, and the host that acknowledged
     /// it.
-    acked: BTreeMap<i32, (i64, usize)>,
+    last_acked_offsets: BTreeMap<i32, (i64, usize)>,
 }
 
-impl Epochs {
+impl PartitionEpochs {
     fn on_leader_begins(
         &mut self,
         host: usize,
@@ -45,13 +45,14 @@ impl Epochs {
         epoch: i32,
         end: i64,
     ) -> Result<(), String> {
-        self.leaders.insert(host, (boot, epoch));
-        if !self.floor.includes(epoch) {
+        self.current_leaders.insert(host, (boot, epoch));
+        if !self.epoch_floor.includes(epoch) {
             return Ok(());
         }
-        self.initial_ends.insert(epoch, (end, host));
-        let floor = self.floor;
-        let older = self.acked.range(..epoch).filter(|(epoch, _)| floor.includes(**epoch));
+        self.initial_end_offsets.insert(epoch, (end, host));
+        let floor = self.epoch_floor;
+        let older =
+            self.last_acked_offsets.range(..epoch).filter(|(epoch, _)| floor.includes(**epoch));
         for (old, (last, leader)) in older {
             if *last >= end {
                 let leader = node_name(*leader);
@@ -71,17 +72,17 @@ impl Epochs {
         last: i64,
         acks: i16,
     ) -> Result<(), String> {
-        if self.leaders.get(&host) != Some(&(boot, epoch)) {
+        if self.current_leaders.get(&host) != Some(&(boot, epoch)) {
             return Err(format!(
                 "acknowledged offset {last} in epoch {epoch}, in which it is not the leader"
             ));
         }
-        if acks >= 0 || !self.floor.includes(epoch) {
+        if acks >= 0 || !self.epoch_floor.includes(epoch) {
             return Ok(());
         }
-        let acked = self.acked.entry(epoch).or_insert((last, host));
+        let acked = self.last_acked_offsets.entry(epoch).or_insert((last, host));
         *acked = (*acked).max((last, host));
-        for (new, (end, leader)) in self.initial_ends.range(epoch + 1..) {
+        for (new, (end, leader)) in self.initial_end_offsets.range(epoch + 1..) {
             if last >= *end {
                 let leader = node_name(*leader);
                 return Err(format!(
@@ -96,7 +97,7 @@ impl Epochs {
 
 #[derive(Default)]
 struct NoAckAfterEpochEnd {
-    partitions: PerPartition<Epochs>,
+    partitions: PerPartition<PartitionEpochs>,
 }
 
 impl NoAckAfterEpochEnd {
@@ -108,7 +109,7 @@ impl NoAckAfterEpochEnd {
                     .on_leader_begins(host, boot, *epoch, *end),
             ),
             BrokerEvent::LeaderEnds { place, epoch } => {
-                let leaders = &mut get_or_default(&mut self.partitions, place).leaders;
+                let leaders = &mut get_or_default(&mut self.partitions, place).current_leaders;
                 if leaders.get(&host) == Some(&(boot, *epoch)) {
                     leaders.remove(&host);
                 }
@@ -125,16 +126,16 @@ impl NoAckAfterEpochEnd {
             ),
             _ => return Ok(()),
         };
-        result.map_err(|why| Finding::at(host, format!("{place}: {} {why}", node_name(host))))
+        result.map_err(|why| Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
     }
 }
 
 impl Check for NoAckAfterEpochEnd {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).floor.raise(epoch);
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some((place, epoch)) = detect_history_reset(fact, view) {
+            get_or_default(&mut self.partitions, place).epoch_floor.raise(epoch);
         }
         fact.get().map_or(Ok(()), |event| self.check_event(fact.host, fact.boot, event))
     }
@@ -143,7 +144,7 @@ impl Check for NoAckAfterEpochEnd {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{acked, leader_begins, place};
+    use crate::broker::in_sync::tests::{leader_begins_event, produce_acked_event, test_partition};
 
     fn run_check(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
         let mut check = NoAckAfterEpochEnd::default();
@@ -153,58 +154,62 @@ mod tests {
             .map_err(|finding| finding.text)
     }
 
-    fn leader_ends(epoch: i32) -> BrokerEvent {
-        BrokerEvent::LeaderEnds { place: place(), epoch }
+    fn leader_ends_event(epoch: i32) -> BrokerEvent {
+        BrokerEvent::LeaderEnds { place: test_partition(), epoch }
     }
 
     #[test]
     fn leader_may_acknowledge() {
         let events = [
-            (0, 1, leader_begins(1, 0, &[1, 2])),
-            (0, 1, acked(1, 4, -1)),
-            (1, 1, leader_begins(2, 8, &[1, 2])),
-            (0, 1, acked(1, 7, -1)),
-            (0, 1, acked(1, 30, 1)),
-            (0, 1, leader_ends(1)),
-            (0, 1, acked(1, 30, 0)),
-            (0, 1, leader_begins(3, 8, &[1, 2])),
-            (0, 1, acked(3, 9, -1)),
+            (0, 1, leader_begins_event(1, 0, &[1, 2])),
+            (0, 1, produce_acked_event(1, 4, -1)),
+            (1, 1, leader_begins_event(2, 8, &[1, 2])),
+            (0, 1, produce_acked_event(1, 7, -1)),
+            (0, 1, produce_acked_event(1, 30, 1)),
+            (0, 1, leader_ends_event(1)),
+            (0, 1, produce_acked_event(1, 30, 0)),
+            (0, 1, leader_begins_event(3, 8, &[1, 2])),
+            (0, 1, produce_acked_event(3, 9, -1)),
         ];
         run_check(&events).unwrap();
     }
 
     #[test]
     fn former_leader_must_not_acknowledge() {
-        let ended =
-            [(0, 1, leader_begins(1, 0, &[1])), (0, 1, leader_ends(1)), (0, 1, acked(1, 4, 1))];
+        let ended = [
+            (0, 1, leader_begins_event(1, 0, &[1])),
+            (0, 1, leader_ends_event(1)),
+            (0, 1, produce_acked_event(1, 4, 1)),
+        ];
         let text = "t-0: n1 acknowledged offset 4 in epoch 1, in which it is not the leader";
         assert_eq!(run_check(&ended).unwrap_err(), text);
-        let restarted = [(0, 1, leader_begins(1, 0, &[1])), (0, 2, acked(1, 4, 1))];
+        let restarted =
+            [(0, 1, leader_begins_event(1, 0, &[1])), (0, 2, produce_acked_event(1, 4, 1))];
         assert!(run_check(&restarted).is_err());
         let late = [
-            (0, 1, leader_begins(1, 0, &[1])),
-            (0, 1, leader_begins(2, 0, &[1])),
-            (0, 1, acked(1, 4, 1)),
+            (0, 1, leader_begins_event(1, 0, &[1])),
+            (0, 1, leader_begins_event(2, 0, &[1])),
+            (0, 1, produce_acked_event(1, 4, 1)),
         ];
         assert!(run_check(&late).is_err());
-        assert!(run_check(&[(0, 1, acked(1, 4, 1))]).is_err());
+        assert!(run_check(&[(0, 1, produce_acked_event(1, 4, 1))]).is_err());
     }
 
     #[test]
     fn later_leader_must_start_with_all_acked_records() {
         let before = [
-            (0, 1, leader_begins(1, 0, &[1])),
-            (0, 1, acked(1, 4, -1)),
-            (1, 1, leader_begins(3, 4, &[2])),
+            (0, 1, leader_begins_event(1, 0, &[1])),
+            (0, 1, produce_acked_event(1, 4, -1)),
+            (1, 1, leader_begins_event(3, 4, &[2])),
         ];
         assert_eq!(
             run_check(&before).unwrap_err(),
             "t-0: n2 begins epoch 3 with a log that ends at 4; n1 acknowledged offset 4 in epoch 1"
         );
         let after = [
-            (0, 1, leader_begins(1, 0, &[1])),
-            (1, 1, leader_begins(3, 4, &[2])),
-            (0, 1, acked(1, 4, -1)),
+            (0, 1, leader_begins_event(1, 0, &[1])),
+            (1, 1, leader_begins_event(3, 4, &[2])),
+            (0, 1, produce_acked_event(1, 4, -1)),
         ];
         assert_eq!(
             run_check(&after).unwrap_err(),
@@ -215,10 +220,10 @@ mod tests {
 
     #[test]
     fn epochs_before_history_reset_are_ignored() {
-        let mut epochs = Epochs::default();
+        let mut epochs = PartitionEpochs::default();
         epochs.on_leader_begins(0, 1, 1, 0).unwrap();
         epochs.on_ack((0, 1), 1, 4, -1).unwrap();
-        epochs.floor.raise(3);
+        epochs.epoch_floor.raise(3);
         epochs.on_leader_begins(1, 1, 3, 2).unwrap();
         epochs.on_ack((0, 1), 1, 9, -1).unwrap();
         epochs.on_ack((1, 1), 3, 2, -1).unwrap();

@@ -12,30 +12,30 @@ use std::sync::Arc;
 
 use broker::PartitionId;
 use broker::event::{BrokerEvent, GroupEvent};
-use seed::check::{Check, Fact, Finding, View};
-use seed::evidence::Evidence;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::broker::readers::ProcessedOffsets;
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a consumer group processes every record before it commits an offset past it",
-    without_argument::<NoneSkipped>,
+    make_without_argument::<NoneSkipped>,
 );
 
 #[derive(Default)]
 struct NoneSkipped {
-    processed: BTreeMap<(Arc<str>, PartitionId), ProcessedOffsets>,
+    processed_offsets: BTreeMap<(Arc<str>, PartitionId), ProcessedOffsets>,
     /// Records that members processed, repeats included.
-    consumed: u64,
+    records_consumed: u64,
 }
 
 impl NoneSkipped {
     /// Marks the records before `start` as processed, because they were deleted and cannot be read.
-    fn skip_deleted(&mut self, place: &PartitionId, start: i64) {
+    fn mark_deleted_as_processed(&mut self, place: &PartitionId, start: i64) {
         for (_, processed) in
-            self.processed.iter_mut().filter(|((_, partition), _)| partition == place)
+            self.processed_offsets.iter_mut().filter(|((_, partition), _)| partition == place)
         {
             if let Some(gap) = processed.first_gap(start) {
                 processed.add(gap, start);
@@ -46,11 +46,14 @@ impl NoneSkipped {
     fn check_event(&mut self, event: &GroupEvent) -> Result<(), String> {
         match event {
             GroupEvent::Consumed { place, group, first, end, .. } => {
-                self.consumed += u64::try_from(end - first).unwrap_or(0);
-                self.processed.entry((group.clone(), place.clone())).or_default().add(*first, *end);
+                self.records_consumed += u64::try_from(end - first).unwrap_or(0);
+                self.processed_offsets
+                    .entry((group.clone(), place.clone()))
+                    .or_default()
+                    .add(*first, *end);
             }
             GroupEvent::Commits { place, group, offset, .. } => {
-                let processed = self.processed.get(&(group.clone(), place.clone()));
+                let processed = self.processed_offsets.get(&(group.clone(), place.clone()));
                 if let Some(gap) = processed.and_then(|processed| processed.first_gap(*offset)) {
                     return Err(format!(
                         "group {group} committed offset {offset} of {place}, but no member has \
@@ -67,26 +70,26 @@ impl NoneSkipped {
 impl Check for NoneSkipped {
     hears!(BrokerEvent, GroupEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(BrokerEvent::Deleted { place, .. }) => {
-                self.processed.retain(|(_, at), _| at != place)
+                self.processed_offsets.retain(|(_, at), _| at != place)
             }
             Some(
                 BrokerEvent::LogStarts { place, start }
                 | BrokerEvent::LogOpened { place, start: start @ 1.., .. },
-            ) => self.skip_deleted(place, *start),
+            ) => self.mark_deleted_as_processed(place, *start),
             _ => {}
         }
         let result = fact.get().map_or(Ok(()), |event| self.check_event(event));
-        result.map_err(|text| Finding::at(fact.host, text))
+        result.map_err(|text| Finding::on_host(fact.host, text))
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
         // The broker node enables this check even in scenarios without a consumer group.
-        match self.consumed {
-            0 => Evidence::default(),
-            consumed => Evidence::default().count(consumed, "records consumed by groups"),
+        match self.records_consumed {
+            0 => CheckEvidence::default(),
+            consumed => CheckEvidence::default().with_count(consumed, "records consumed by groups"),
         }
     }
 }
@@ -123,7 +126,7 @@ mod tests {
         );
         check.check_event(&processed(15, 25)).unwrap();
         check.check_event(&commits(30)).unwrap();
-        check.skip_deleted(&place, 35);
+        check.mark_deleted_as_processed(&place, 35);
         check.check_event(&commits(35)).expect("the skipped records were deleted");
         assert!(check.check_event(&commits(36)).is_err());
     }

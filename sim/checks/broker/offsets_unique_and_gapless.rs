@@ -15,60 +15,60 @@ use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::{BrokerEvent, RecordEvent};
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{PerPartition, get_or_default, history_reset};
-use crate::broker::runs::{RangeMap, RangeSet, Run};
-use crate::common::entry::{always, without_argument};
+use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
+use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "each offset of a partition is assigned to exactly one record, and no offset is skipped",
-    without_argument::<OffsetsUniqueAndGapless>,
+    make_without_argument::<OffsetsUniqueAndGapless>,
 );
 
 #[derive(Default)]
 struct OffsetsUniqueAndGapless {
-    partitions: PerPartition<Offsets>,
+    partitions: PerPartition<PartitionOffsets>,
 }
 
 /// The observed offsets of one partition.
 #[derive(Default)]
-struct Offsets {
+struct PartitionOffsets {
     /// The log end offset of each replica, by host.
-    ends: BTreeMap<usize, i64>,
+    log_end_offsets: BTreeMap<usize, i64>,
     /// The next offset to be assigned, by epoch.
-    next_offsets: BTreeMap<i32, i64>,
+    next_offset_by_epoch: BTreeMap<i32, i64>,
     /// Maps each committed offset to its record number. The tag is the producing client.
-    records: RangeMap<u64>,
+    record_by_offset: RangeMap<u64>,
     /// The offsets read back so far, by the reader's host.
-    read_back: BTreeMap<usize, RangeSet>,
+    read_back_by_host: BTreeMap<usize, RangeSet>,
     /// Whether a leader may have lost committed records.
-    was_reset: bool,
+    may_have_lost_records: bool,
 }
 
-impl Offsets {
+impl PartitionOffsets {
     fn on_broker_event(&mut self, host: usize, event: &BrokerEvent) -> Result<(), String> {
         match event {
             BrokerEvent::LogOpened { end, .. } => {
-                self.ends.insert(host, *end);
+                self.log_end_offsets.insert(host, *end);
             }
             BrokerEvent::Truncated { end, .. } => {
-                self.ends.entry(host).and_modify(|old| *old = (*old).min(*end));
+                self.log_end_offsets.entry(host).and_modify(|old| *old = (*old).min(*end));
             }
             BrokerEvent::LogStarts { start, .. } => {
-                self.ends.entry(host).and_modify(|old| *old = (*old).max(*start));
+                self.log_end_offsets.entry(host).and_modify(|old| *old = (*old).max(*start));
             }
             BrokerEvent::Appended { epoch, first, last, leads, .. } => {
-                let end = self.ends.insert(host, last + 1).unwrap_or(*first);
+                let end = self.log_end_offsets.insert(host, last + 1).unwrap_or(*first);
                 if end != *first || last < first {
                     return Err(format!("appends {first}..={last} to a log that ends at {end}"));
                 }
                 if !leads {
                     return Ok(());
                 }
-                let next = self.next_offsets.entry(*epoch).or_insert(*first);
+                let next = self.next_offset_by_epoch.entry(*epoch).or_insert(*first);
                 if *first < *next {
                     return Err(format!(
                         "assigned offsets {first}..={last} a second time in epoch {epoch}"
@@ -91,15 +91,15 @@ impl Offsets {
         offset: i64,
     ) -> Result<(), String> {
         let Ok(offset) = u64::try_from(offset) else { return Ok(()) };
-        if self.was_reset {
+        if self.may_have_lost_records {
             return Ok(());
         }
-        let run = Run { first: offset, len: count, first_value: first, tag: client };
-        self.records.insert(run).map_err(|conflict| {
+        let run = RangeRun { first_key: offset, len: count, first_value: first, tag: client };
+        self.record_by_offset.insert(run).map_err(|conflict| {
             let show = |(client, record): (u64, u64)| format!("record {record} of client {client}");
             let at = conflict.key;
-            let old = show(conflict.old);
-            let new = show(conflict.new);
+            let old = show(conflict.existing);
+            let new = show(conflict.rejected);
             format!("offset {at} holds {new}; it previously held {old}")
         })
     }
@@ -111,12 +111,12 @@ impl Offsets {
             }
             RecordEvent::Read { client, first, count, offset, back, .. } => {
                 if let (true, Ok(offset)) = (*back, u64::try_from(*offset)) {
-                    self.read_back.entry(host).or_default().add(offset, *count);
+                    self.read_back_by_host.entry(host).or_default().add(offset, *count);
                 }
                 self.record_offsets(*client, *first, *count, *offset)
             }
             RecordEvent::ReadAll { start, end, .. } => {
-                let read = self.read_back.remove(&host).unwrap_or_default();
+                let read = self.read_back_by_host.remove(&host).unwrap_or_default();
                 let start = (*start).max(0) as u64;
                 let end = (*end).max(0) as u64;
                 match read.first_missing(start, end.saturating_sub(start)) {
@@ -142,12 +142,12 @@ pub(crate) fn partition_of(event: &RecordEvent) -> &PartitionId {
 }
 
 impl OffsetsUniqueAndGapless {
-    fn check_event(&mut self, fact: &Fact<'_>) -> Result<(), Finding> {
+    fn check_event(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get::<RecordEvent>() {
             let place = partition_of(event);
             let result =
                 get_or_default(&mut self.partitions, place).on_record_event(fact.host, event);
-            return result.map_err(|why| Finding::at(fact.host, format!("{place}: {why}")));
+            return result.map_err(|why| Finding::on_host(fact.host, format!("{place}: {why}")));
         }
         let Some(
             event @ (BrokerEvent::LogOpened { place, .. }
@@ -160,7 +160,7 @@ impl OffsetsUniqueAndGapless {
         };
         let result = get_or_default(&mut self.partitions, place).on_broker_event(fact.host, event);
         result.map_err(|why| {
-            Finding::at(fact.host, format!("{place}: {} {why}", node_name(fact.host)))
+            Finding::on_host(fact.host, format!("{place}: {} {why}", node_name(fact.host)))
         })
     }
 }
@@ -168,9 +168,9 @@ impl OffsetsUniqueAndGapless {
 impl Check for OffsetsUniqueAndGapless {
     hears!(BrokerEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, _)) = history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).was_reset = true;
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some((place, _)) = detect_history_reset(fact, view) {
+            get_or_default(&mut self.partitions, place).may_have_lost_records = true;
         }
         self.check_event(fact)
     }
@@ -181,51 +181,68 @@ mod tests {
     use host::Event;
 
     use super::*;
-    use crate::broker::in_sync::tests::{appended, log_starts, opened, place, truncated};
+    use crate::broker::in_sync::tests::{
+        appended_event, log_opened_event, log_start_event, log_truncated_event, test_partition,
+    };
 
     fn run_check(events: &[(usize, &dyn Event)]) -> Result<(), String> {
         let mut check = OffsetsUniqueAndGapless::default();
         let mut remaining = events.iter();
         remaining
             .try_for_each(|(host, event)| {
-                check.check_event(&Fact { at: 1, host: *host, boot: 1, event: *event })
+                check.check_event(&ObservedEvent { at: 1, host: *host, boot: 1, event: *event })
             })
             .map_err(|finding| finding.text)
     }
 
-    fn acked(client: u64, first: u64, count: u64, offset: i64, acks: i16) -> RecordEvent {
-        RecordEvent::Told { place: place(), client, first, count, offset, acks, attempts: 1 }
+    fn acked_event(client: u64, first: u64, count: u64, offset: i64, acks: i16) -> RecordEvent {
+        RecordEvent::Told {
+            place: test_partition(),
+            client,
+            first,
+            count,
+            offset,
+            acks,
+            attempts: 1,
+        }
     }
 
-    fn read(client: u64, first: u64, count: u64, offset: i64, back: bool) -> RecordEvent {
-        let place = place();
+    fn read_event(client: u64, first: u64, count: u64, offset: i64, back: bool) -> RecordEvent {
+        let place = test_partition();
         let watermark = 100;
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
     }
 
-    fn read_all(end: i64) -> RecordEvent {
-        RecordEvent::ReadAll { place: place(), start: 0, end }
+    fn read_all_event(end: i64) -> RecordEvent {
+        RecordEvent::ReadAll { place: test_partition(), start: 0, end }
     }
 
     #[test]
     fn log_grows_only_at_its_end() {
         let events: [&dyn Event; 5] = [
-            &opened(10),
-            &appended(1, 10, 14, 7),
-            &truncated(12, 2),
-            &appended(2, 12, 12, 8),
-            &opened(12),
+            &log_opened_event(10),
+            &appended_event(1, 10, 14, 7),
+            &log_truncated_event(12, 2),
+            &appended_event(2, 12, 12, 8),
+            &log_opened_event(12),
         ];
         run_check(&events.map(|f| (0, f))).unwrap();
-        let gap = run_check(&[(0, &opened(10)), (0, &appended(1, 11, 14, 7))]).unwrap_err();
+        let gap = run_check(&[(0, &log_opened_event(10)), (0, &appended_event(1, 11, 14, 7))])
+            .unwrap_err();
         assert_eq!(gap, "t-0: n1 appends 11..=14 to a log that ends at 10");
-        assert!(run_check(&[(0, &opened(10)), (0, &appended(1, 9, 14, 7))]).is_err());
+        assert!(
+            run_check(&[(0, &log_opened_event(10)), (0, &appended_event(1, 9, 14, 7))]).is_err()
+        );
     }
 
     #[test]
     fn log_continues_at_start_offset_beyond_its_end() {
         let run = |start| {
-            run_check(&[(0, &opened(10)), (0, &log_starts(start)), (0, &appended(1, 20, 24, 7))])
+            run_check(&[
+                (0, &log_opened_event(10)),
+                (0, &log_start_event(start)),
+                (0, &appended_event(1, 20, 24, 7)),
+            ])
         };
         run(20).unwrap();
         assert!(
@@ -238,10 +255,10 @@ mod tests {
     fn offset_is_assigned_once_per_epoch() {
         let run = |epoch| {
             run_check(&[
-                (0, &opened(0)),
-                (0, &appended(1, 0, 4, 7)),
-                (0, &opened(2)),
-                (0, &appended(epoch, 2, 3, 8)),
+                (0, &log_opened_event(0)),
+                (0, &appended_event(1, 0, 4, 7)),
+                (0, &log_opened_event(2)),
+                (0, &appended_event(epoch, 2, 3, 8)),
             ])
         };
         run(2).expect("the tail was lost, and the epoch is new");
@@ -250,42 +267,50 @@ mod tests {
 
     #[test]
     fn offset_holds_only_one_record() {
-        run_check(&[(5, &acked(5, 0, 3, 10, -1)), (6, &read(5, 0, 3, 10, false))]).unwrap();
-        run_check(&[(5, &acked(5, 0, 3, 10, 1)), (6, &read(5, 9, 1, 10, false))]).expect("acks=1");
-        run_check(&[(5, &acked(5, 0, 3, -1, -1)), (6, &read(5, 1, 1, 10, false))])
+        run_check(&[(5, &acked_event(5, 0, 3, 10, -1)), (6, &read_event(5, 0, 3, 10, false))])
+            .unwrap();
+        run_check(&[(5, &acked_event(5, 0, 3, 10, 1)), (6, &read_event(5, 9, 1, 10, false))])
+            .expect("acks=1");
+        run_check(&[(5, &acked_event(5, 0, 3, -1, -1)), (6, &read_event(5, 1, 1, 10, false))])
             .expect("the acknowledgement had no offset");
-        let two = run_check(&[(5, &acked(5, 0, 3, 10, -1)), (6, &read(7, 4, 2, 12, false))]);
+        let two =
+            run_check(&[(5, &acked_event(5, 0, 3, 10, -1)), (6, &read_event(7, 4, 2, 12, false))]);
         assert_eq!(
             two.unwrap_err(),
             "t-0: offset 12 holds record 4 of client 7; it previously held record 2 of client 5"
         );
         assert!(
-            run_check(&[(6, &read(5, 0, 1, 3, false)), (8, &read(5, 1, 1, 3, false))]).is_err()
+            run_check(&[(6, &read_event(5, 0, 1, 3, false)), (8, &read_event(5, 1, 1, 3, false))])
+                .is_err()
         );
     }
 
     #[test]
     fn read_back_must_have_no_gap() {
-        run_check(&[(6, &read(5, 7, 2, 0, true)), (6, &read(4, 0, 3, 2, true)), (6, &read_all(5))])
-            .unwrap();
+        run_check(&[
+            (6, &read_event(5, 7, 2, 0, true)),
+            (6, &read_event(4, 0, 3, 2, true)),
+            (6, &read_all_event(5)),
+        ])
+        .unwrap();
         let hole = run_check(&[
-            (6, &read(5, 7, 2, 0, true)),
-            (6, &read(4, 1, 2, 3, true)),
-            (6, &read_all(5)),
+            (6, &read_event(5, 7, 2, 0, true)),
+            (6, &read_event(4, 1, 2, 3, true)),
+            (6, &read_all_event(5)),
         ]);
         assert_eq!(hole.unwrap_err(), "t-0: offset 2 of 0..5 has no record");
         assert!(
-            run_check(&[(6, &read(5, 7, 2, 0, true)), (7, &read_all(2))]).is_err(),
+            run_check(&[(6, &read_event(5, 7, 2, 0, true)), (7, &read_all_event(2))]).is_err(),
             "a different host read the records"
         );
-        run_check(&[(6, &read_all(0))]).expect("the partition is empty");
+        run_check(&[(6, &read_all_event(0))]).expect("the partition is empty");
     }
 
     #[test]
     fn offsets_may_be_reused_after_history_reset() {
-        let mut offsets = Offsets::default();
-        offsets.on_record_event(6, &read(5, 0, 1, 3, false)).unwrap();
-        offsets.was_reset = true;
-        offsets.on_record_event(6, &read(5, 1, 1, 3, false)).unwrap();
+        let mut offsets = PartitionOffsets::default();
+        offsets.on_record_event(6, &read_event(5, 0, 1, 3, false)).unwrap();
+        offsets.may_have_lost_records = true;
+        offsets.on_record_event(6, &read_event(5, 1, 1, 3, false)).unwrap();
     }
 }

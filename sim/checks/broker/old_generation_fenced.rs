@@ -10,38 +10,39 @@ use std::sync::Arc;
 
 use broker::PartitionId;
 use broker::event::GroupEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "an offset commit is rejected if the consumer sent it after its group had started a later \
      generation",
-    without_argument::<OldGenerationFenced>,
+    make_without_argument::<OldGenerationFenced>,
 );
 
 #[derive(Default)]
 struct OldGenerationFenced {
-    newest: BTreeMap<Arc<str>, i32>,
+    newest_generations: BTreeMap<Arc<str>, i32>,
     /// The group's newest generation at the time each pending commit was sent, by client and
     /// partition.
-    sent: BTreeMap<(usize, PartitionId), i32>,
+    generation_at_commit_send: BTreeMap<(usize, PartitionId), i32>,
 }
 
 impl OldGenerationFenced {
     fn check_event(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
         match event {
             GroupEvent::Joined { group, generation, .. } => {
-                let newest = self.newest.entry(group.clone()).or_insert(*generation);
+                let newest = self.newest_generations.entry(group.clone()).or_insert(*generation);
                 *newest = (*newest).max(*generation);
             }
             GroupEvent::Commits { place, group, .. } => {
-                let newest = self.newest.get(group).copied().unwrap_or(0);
-                self.sent.insert((host, place.clone()), newest);
+                let newest = self.newest_generations.get(group).copied().unwrap_or(0);
+                self.generation_at_commit_send.insert((host, place.clone()), newest);
             }
             GroupEvent::Committed { place, group, generation, offset } => {
-                let newest = self.sent.remove(&(host, place.clone())).unwrap_or(0);
+                let newest =
+                    self.generation_at_commit_send.remove(&(host, place.clone())).unwrap_or(0);
                 if newest > *generation {
                     return Err(format!(
                         "a member of generation {generation} of group {group} committed offset \
@@ -59,9 +60,9 @@ impl OldGenerationFenced {
 impl Check for OldGenerationFenced {
     hears!(GroupEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let result = fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event));
-        result.map_err(|text| Finding::at(fact.host, text))
+        result.map_err(|text| Finding::on_host(fact.host, text))
     }
 }
 

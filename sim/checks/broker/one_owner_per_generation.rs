@@ -10,20 +10,20 @@ use std::sync::Arc;
 
 use broker::PartitionId;
 use broker::event::GroupEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "no partition is assigned to two members in the same generation of a consumer group",
-    without_argument::<OneOwnerPerGeneration>,
+    make_without_argument::<OneOwnerPerGeneration>,
 );
 
 #[derive(Default)]
 struct OneOwnerPerGeneration {
     /// The owner of each partition, by group and generation.
-    owners: BTreeMap<(Arc<str>, i32), BTreeMap<PartitionId, Arc<str>>>,
+    partition_owners: BTreeMap<(Arc<str>, i32), BTreeMap<PartitionId, Arc<str>>>,
 }
 
 impl OneOwnerPerGeneration {
@@ -31,7 +31,7 @@ impl OneOwnerPerGeneration {
         let GroupEvent::Assigned { group, generation, member, places } = event else {
             return Ok(());
         };
-        let owners = self.owners.entry((group.clone(), *generation)).or_default();
+        let owners = self.partition_owners.entry((group.clone(), *generation)).or_default();
         for place in places {
             let owner = owners.entry(place.clone()).or_insert_with(|| member.clone());
             if owner != member {
@@ -42,7 +42,7 @@ impl OneOwnerPerGeneration {
             }
         }
         // Forget generations that are too old to get further assignments.
-        self.owners.retain(|(name, number), _| name != group || number + 8 > *generation);
+        self.partition_owners.retain(|(name, number), _| name != group || number + 8 > *generation);
         Ok(())
     }
 }
@@ -50,9 +50,9 @@ impl OneOwnerPerGeneration {
 impl Check for OneOwnerPerGeneration {
     hears!(GroupEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let result = fact.get().map_or(Ok(()), |event| self.check_event(event));
-        result.map_err(|text| Finding::at(fact.host, text))
+        result.map_err(|text| Finding::on_host(fact.host, text))
     }
 }
 

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
-use seed::check::{Fact, View};
+use seed::check::{CheckView, ObservedEvent};
 
 /// A value for each partition.
 pub(crate) type PerPartition<T> = BTreeMap<PartitionId, T>;
@@ -31,30 +31,30 @@ pub(crate) fn get_or_default<'a, T: Default>(
 }
 
 /// Returns the host index of a broker. An invalid broker id maps to an index that no host has.
-pub(crate) fn host_of(broker: i32) -> usize {
+pub(crate) fn host_of_broker(broker: i32) -> usize {
     usize::try_from(broker).map_or(usize::MAX, |b| b.wrapping_sub(1))
 }
 
 /// Returns the id of the broker on `host`.
-pub(crate) fn broker_on(host: usize) -> i32 {
+pub(crate) fn broker_id_of_host(host: usize) -> i32 {
     i32::try_from(host + 1).unwrap_or(i32::MAX)
 }
 
 /// Formats broker ids as node names, such as `n1 n3`.
-pub(crate) fn broker_names(brokers: &[i32]) -> String {
+pub(crate) fn format_broker_names(brokers: &[i32]) -> String {
     brokers.iter().map(|b| format!("n{b}")).collect::<Vec<_>>().join(" ")
 }
 
 /// Whether the host may have lost durable data.
-pub(crate) fn has_corrupted_disk(view: &View<'_>, host: usize) -> bool {
-    view.damaged(host) || view.forgot(host)
+pub(crate) fn has_corrupted_disk(view: &CheckView<'_>, host: usize) -> bool {
+    view.has_disk_damage(host) || view.has_silent_data_loss(host)
 }
 
 /// Returns the partition and epoch if the event resets a partition's history: its topic is deleted,
 /// or a leader starts that may lack committed records.
-pub(crate) fn history_reset<'a>(
-    fact: &'a Fact<'_>,
-    view: &View<'_>,
+pub(crate) fn detect_history_reset<'a>(
+    fact: &'a ObservedEvent<'_>,
+    view: &CheckView<'_>,
 ) -> Option<(&'a PartitionId, i32)> {
     match fact.get()? {
         BrokerEvent::Deleted { place, epoch } => Some((place, *epoch)),
@@ -98,9 +98,9 @@ mod tests {
 
     #[test]
     fn broker_ids_start_at_one() {
-        assert_eq!((host_of(1), host_of(5)), (0, 4));
-        assert_eq!(host_of(broker_on(3)), 3);
-        assert!(host_of(0) > 1000 && host_of(-1) > 1000);
-        assert_eq!(broker_names(&[1, 3]), "n1 n3");
+        assert_eq!((host_of_broker(1), host_of_broker(5)), (0, 4));
+        assert_eq!(host_of_broker(broker_id_of_host(3)), 3);
+        assert!(host_of_broker(0) > 1000 && host_of_broker(-1) > 1000);
+        assert_eq!(format_broker_names(&[1, 3]), "n1 n3");
     }
 }

@@ -7,16 +7,16 @@
 use std::sync::Arc;
 
 use broker::event::GroupEvent;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::PerPartition;
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures consumer groups: generations; records_consumed; records_doubled (records processed \
      more than once); commits_refused",
-    without_argument::<GroupMetrics>,
+    make_without_argument::<GroupMetrics>,
 );
 
 /// A set of processed offsets, stored as disjoint, non-adjacent ranges: a map from start to
@@ -54,27 +54,28 @@ impl ProcessedOffsets {
 
 #[derive(Default)]
 struct GroupMetrics {
-    generations: u64,
-    consumed: u64,
-    reprocessed: u64,
+    generation_count: u64,
+    records_consumed: u64,
+    records_reprocessed: u64,
     commits_refused: u64,
-    processed: PerPartition<Vec<(Arc<str>, ProcessedOffsets)>>,
+    processed_offsets: PerPartition<Vec<(Arc<str>, ProcessedOffsets)>>,
 }
 
 impl GroupMetrics {
     fn on_group_event(&mut self, event: &GroupEvent) {
         match event {
-            GroupEvent::Generation { .. } => self.generations += 1,
+            GroupEvent::Generation { .. } => self.generation_count += 1,
             GroupEvent::CommitRefused { .. } => self.commits_refused += 1,
             GroupEvent::Consumed { place, group, first, end, .. } => {
-                let groups = crate::broker::partition::get_or_default(&mut self.processed, place);
+                let groups =
+                    crate::broker::partition::get_or_default(&mut self.processed_offsets, place);
                 let index =
                     groups.iter().position(|(name, _)| name == group).unwrap_or_else(|| {
                         groups.push((group.clone(), ProcessedOffsets::default()));
                         groups.len() - 1
                     });
-                self.consumed += (end - first) as u64;
-                self.reprocessed += groups[index].1.add(*first, *end);
+                self.records_consumed += (end - first) as u64;
+                self.records_reprocessed += groups[index].1.add(*first, *end);
             }
             _ => {}
         }
@@ -84,22 +85,22 @@ impl GroupMetrics {
 impl Check for GroupMetrics {
     hears!(GroupEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         fact.get().into_iter().for_each(|event| self.on_group_event(event));
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         let all = [
-            ("generations", self.generations),
-            ("records_consumed", self.consumed),
-            ("records_doubled", self.reprocessed),
+            ("generations", self.generation_count),
+            ("records_consumed", self.records_consumed),
+            ("records_doubled", self.records_reprocessed),
             ("commits_refused", self.commits_refused),
         ];
-        let reported = if self.generations > 0 { &all[..] } else { &[] };
+        let reported = if self.generation_count > 0 { &all[..] } else { &[] };
         reported
             .iter()
-            .map(|(name, value)| Measure { name, value: *value, unit: Unit::Count })
+            .map(|(name, value)| Measure { name, value: *value, unit: MetricUnit::Count })
             .collect()
     }
 }

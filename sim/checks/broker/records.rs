@@ -9,36 +9,36 @@
 
 use broker::event::{ProducerEvent, RecordEvent};
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::broker::flow::Flow;
-use crate::common::entry::{metric_group, without_argument};
-use crate::common::statistics::rate;
+use crate::broker::flow::InFlightTracker;
+use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::statistics::milli_rate_per_second;
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures producers: records_acked, records_failed, records_unfinished; record_rate \
      (acknowledged records per second of load); record_p50, record_p99, record_max, record_mean \
      (latency from submission to acknowledgement); batch_records_mean (records per batch); \
      in_flight_mean (records in flight); thread_idle (fraction of time in which synchronous \
      clients are not waiting for a response); failed_share, failed_per_million (proportion of \
      records that failed); records_read (by consumers)",
-    without_argument::<ProducerMetrics>,
+    make_without_argument::<ProducerMetrics>,
 );
 
 #[derive(Default)]
 struct ProducerMetrics {
-    flow: Flow,
+    flow: InFlightTracker,
     /// Records that applications submitted during the load.
-    submitted: u64,
+    records_submitted: u64,
     /// Records that consumers read, excluding the read-back.
-    read: u64,
+    records_read: u64,
 }
 
 /// Returns the `per_mille` quantile of the record latencies. `sorted` holds (latency, record count)
 /// pairs in ascending order.
-fn quantile(sorted: &[(Time, u64)], per_mille: u64) -> Option<Time> {
+fn weighted_quantile(sorted: &[(Time, u64)], per_mille: u64) -> Option<Time> {
     let total: u64 = sorted.iter().map(|(_, count)| count).sum();
     let rank = host::statistics::nearest_rank(total, per_mille * 1000);
     let mut seen = 0;
@@ -49,7 +49,7 @@ fn quantile(sorted: &[(Time, u64)], per_mille: u64) -> Option<Time> {
 }
 
 /// Returns `part / total` in thousandths.
-fn thousandths(part: u128, total: u128) -> Option<u64> {
+fn ratio_per_mille(part: u128, total: u128) -> Option<u64> {
     scaled_ratio(part, total, 1000)
 }
 
@@ -59,63 +59,73 @@ fn scaled_ratio(part: u128, total: u128, scale: u128) -> Option<u64> {
     (part * scale).checked_div(total).and_then(|ratio| u64::try_from(ratio).ok())
 }
 
-fn metrics(flow: &Flow, submitted: u64, now: Time) -> Vec<Measure> {
+fn producer_metrics(flow: &InFlightTracker, submitted: u64, now: Time) -> Vec<Measure> {
     if flow.is_empty() && submitted == 0 {
         return Vec::new();
     }
-    let mut sorted = flow.acked.clone();
+    let mut sorted = flow.acked_latencies.clone();
     sorted.sort_unstable();
     let acked = flow.records_acked;
     let failed = flow.records_failed;
     let metric = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
-        metric("records_acked", acked, Unit::Count),
-        metric("records_failed", failed, Unit::Count),
-        metric("records_unfinished", submitted.saturating_sub(acked + failed), Unit::Count),
-        metric("record_rate", rate(acked, flow.load_duration(now)), Unit::Rate),
+        metric("records_acked", acked, MetricUnit::Count),
+        metric("records_failed", failed, MetricUnit::Count),
+        metric("records_unfinished", submitted.saturating_sub(acked + failed), MetricUnit::Count),
+        metric(
+            "record_rate",
+            milli_rate_per_second(acked, flow.load_duration(now)),
+            MetricUnit::Rate,
+        ),
     ];
     for (name, per_mille) in [("record_p50", 500), ("record_p99", 990), ("record_max", 1000)] {
-        let value = quantile(&sorted, per_mille);
-        out.extend(value.map(|value| metric(name, value, Unit::Time)));
+        let value = weighted_quantile(&sorted, per_mille);
+        out.extend(value.map(|value| metric(name, value, MetricUnit::Time)));
     }
     let latency: u128 = sorted.iter().map(|(ns, n)| u128::from(*ns) * u128::from(*n)).sum();
     let mean = latency.checked_div(u128::from(acked)).and_then(|ns| u64::try_from(ns).ok());
-    out.extend(mean.map(|value| metric("record_mean", value, Unit::Time)));
+    out.extend(mean.map(|value| metric("record_mean", value, MetricUnit::Time)));
     let completed = u128::from(acked) + u128::from(failed);
     let ratios = [
-        ("batch_records_mean", thousandths(u128::from(acked), sorted.len() as u128)),
-        ("in_flight_mean", flow.mean_in_flight(now).map(|(mean_in_flight, _)| mean_in_flight)),
-        ("thread_idle", flow.idle_fraction(now)),
-        ("failed_share", thousandths(u128::from(failed), completed)),
+        ("batch_records_mean", ratio_per_mille(u128::from(acked), sorted.len() as u128)),
+        (
+            "in_flight_mean",
+            flow.mean_in_flight_milli(now).map(|(mean_in_flight, _)| mean_in_flight),
+        ),
+        ("thread_idle", flow.idle_permille(now)),
+        ("failed_share", ratio_per_mille(u128::from(failed), completed)),
     ];
-    out.extend(ratios.into_iter().filter_map(|(name, v)| v.map(|v| metric(name, v, Unit::Ratio))));
+    out.extend(
+        ratios.into_iter().filter_map(|(name, v)| v.map(|v| metric(name, v, MetricUnit::Ratio))),
+    );
     let per_million = scaled_ratio(u128::from(failed), completed, 1_000_000);
-    out.extend(per_million.map(|value| metric("failed_per_million", value, Unit::Count)));
+    out.extend(per_million.map(|value| metric("failed_per_million", value, MetricUnit::Count)));
     out
 }
 
 impl Check for ProducerMetrics {
     hears!(KernelEvent, RecordEvent, ProducerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         self.flow.observe(fact, view);
         if let Some(RecordEvent::Read { count, back: false, .. }) = fact.get() {
-            self.read += count;
+            self.records_read += count;
         }
         match fact.get().filter(|_| self.flow.is_load_running()) {
-            Some(ProducerEvent::Submitted { count }) => self.submitted += count,
-            Some(ProducerEvent::Omitted { count }) => {
-                self.submitted = self.submitted.saturating_sub(*count);
+            Some(ProducerEvent::Submitted { count }) => self.records_submitted += count,
+            Some(ProducerEvent::DroppedByShrinking { count }) => {
+                self.records_submitted = self.records_submitted.saturating_sub(*count);
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let mut out = metrics(&self.flow, self.submitted, view.now());
-        let read = Measure { name: "records_read", value: self.read, unit: Unit::Count };
-        out.extend((self.read > 0).then_some(read));
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
+        let mut out = producer_metrics(&self.flow, self.records_submitted, view.now());
+        let read =
+            Measure { name: "records_read", value: self.records_read, unit: MetricUnit::Count };
+        out.extend((self.records_read > 0).then_some(read));
         out
     }
 }
@@ -123,13 +133,13 @@ impl Check for ProducerMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::flow::tests::flow;
+    use crate::broker::flow::tests::tracker_from_batches;
 
     #[test]
     fn metrics_are_weighted_by_record() {
         // 90 records took 10 ms, 10 took 50 ms, in one second.
-        let flow = flow(&[(1, 90, [0, 5, 10]), (1, 10, [20, 25, 70])], 1000);
-        let measures = metrics(&flow, 107, 0);
+        let flow = tracker_from_batches(&[(1, 90, [0, 5, 10]), (1, 10, [20, 25, 70])], 1000);
+        let measures = producer_metrics(&flow, 107, 0);
         let value = |name| measures.iter().find(|m| m.name == name).map(|m| m.value);
         assert_eq!(value("records_acked"), Some(100));
         assert_eq!(value("records_unfinished"), Some(7));
@@ -143,18 +153,21 @@ mod tests {
         assert_eq!(value("failed_share"), Some(0));
         assert_eq!(value("failed_per_million"), Some(0));
         assert_eq!(scaled_ratio(6, 39_185, 1_000_000), Some(153));
-        assert!(measures.iter().all(|m| WORD.about.contains(m.name)));
+        assert!(measures.iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 
     #[test]
     fn quantile_uses_nearest_rank() {
         let sorted = [(10, 90), (50, 10)];
-        assert_eq!([900, 901, 1].map(|p| quantile(&sorted, p)), [Some(10), Some(50), Some(10)]);
-        assert_eq!(quantile(&[], 500), None);
+        assert_eq!(
+            [900, 901, 1].map(|p| weighted_quantile(&sorted, p)),
+            [Some(10), Some(50), Some(10)]
+        );
+        assert_eq!(weighted_quantile(&[], 500), None);
     }
 
     #[test]
     fn run_without_records_has_no_metrics() {
-        assert!(metrics(&flow(&[], 1000), 0, 0).is_empty());
+        assert!(producer_metrics(&tracker_from_batches(&[], 1000), 0, 0).is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! A `sometimes` check: an idempotent producer resent a batch, and the broker acknowledged it as a
+//! A `sometimes_check` check: an idempotent producer resent a batch, and the broker acknowledged it as a
 //! duplicate of one already in the log. A sweep in which this never happens has not tested
 //! deduplication.
 //!
@@ -6,30 +6,30 @@
 //! record is duplicated.
 
 use broker::event::BrokerEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition =
-    sometimes("a resent batch was acknowledged without being written a second time", |a| {
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a resent batch was acknowledged without being written a second time", |a| {
         event_counter::<BrokerEvent>(a, is_duplicate_ack)
     });
 
-fn is_duplicate_ack(fact: &Fact<'_>) -> bool {
+fn is_duplicate_ack(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(BrokerEvent::Acked { repeated: true, .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{acked, place};
-    use crate::common::counter::tests::count;
+    use crate::broker::in_sync::tests::{produce_acked_event, test_partition};
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn only_duplicate_acks_count() {
-        let place = place();
+        let place = test_partition();
         let epoch = 1;
         let first = 4;
         let last = 4;
@@ -38,7 +38,10 @@ mod tests {
         let min_isr = 2;
         let repeated = true;
         let again = BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated };
-        let once = acked(1, 4, -1);
-        assert_eq!(count(is_duplicate_ack, &[(0, &once), (0, &again), (1, &again)]), 2);
+        let once = produce_acked_event(1, 4, -1);
+        assert_eq!(
+            count_matching_events(is_duplicate_ack, &[(0, &once), (0, &again), (1, &again)]),
+            2
+        );
     }
 }

@@ -15,23 +15,23 @@
 use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, history_reset};
-use crate::common::entry::{always, without_argument};
+use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "below the high watermark all replicas hold the same batches, and no replica truncates them",
-    without_argument::<ReplicasEqualBelowHighWatermark>,
+    make_without_argument::<ReplicasEqualBelowHighWatermark>,
 );
 
 /// A batch in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Batch {
-    first: i64,
-    last: i64,
+struct ChainedBatch {
+    first_offset: i64,
+    last_offset: i64,
     epoch: i32,
     crc: u32,
     /// The hash of this batch and all before it.
@@ -40,29 +40,29 @@ struct Batch {
 
 /// A log, or its committed prefix, as a hash chain.
 #[derive(Clone, Debug, Default)]
-struct Chain(Vec<Batch>);
+struct BatchHashChain(Vec<ChainedBatch>);
 
-impl Chain {
-    fn append(&mut self, epoch: i32, first: i64, last: i64, crc: u32) {
+impl BatchHashChain {
+    fn append(&mut self, epoch: i32, first_offset: i64, last_offset: i64, crc: u32) {
         let mut chain = self.0.last().map_or(0xcbf2_9ce4_8422_2325, |batch| batch.chain_hash);
-        for number in [first as u64, last as u64, epoch as u64, u64::from(crc)] {
+        for number in [first_offset as u64, last_offset as u64, epoch as u64, u64::from(crc)] {
             chain = (chain.rotate_left(23) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         }
-        self.0.push(Batch { first, last, epoch, crc, chain_hash: chain });
+        self.0.push(ChainedBatch { first_offset, last_offset, epoch, crc, chain_hash: chain });
     }
 
     /// Counts the batches that end before offset `end`.
-    fn batches_before(&self, end: i64) -> usize {
-        self.0.partition_point(|batch| batch.last < end)
+    fn count_batches_before(&self, end: i64) -> usize {
+        self.0.partition_point(|batch| batch.last_offset < end)
     }
 
     fn truncate(&mut self, end: i64) {
-        self.0.truncate(self.batches_before(end));
+        self.0.truncate(self.count_batches_before(end));
     }
 
     /// Returns the offset after the last batch.
-    fn end(&self) -> i64 {
-        self.0.last().map_or(0, |batch| batch.last + 1)
+    fn end_offset(&self) -> i64 {
+        self.0.last().map_or(0, |batch| batch.last_offset + 1)
     }
 
     /// Returns the hash of the first `batches` batches.
@@ -72,46 +72,48 @@ impl Chain {
 }
 
 #[derive(Default)]
-struct Logs {
-    floor: EpochFloor,
-    hosts: BTreeMap<usize, Chain>,
-    /// The committed prefix of the log. `exposed_by` is the first host that exposed its end.
-    committed: Chain,
-    exposed_by: usize,
+struct ReplicaLogs {
+    epoch_floor: EpochFloor,
+    by_host: BTreeMap<usize, BatchHashChain>,
+    /// The committed prefix of the log. `first_exposing_host` is the first host that exposed its end.
+    committed_prefix: BatchHashChain,
+    first_exposing_host: usize,
     /// The highest high watermark of each epoch.
-    watermarks: BTreeMap<i32, i64>,
+    watermark_by_epoch: BTreeMap<i32, i64>,
 }
 
-impl Logs {
+impl ReplicaLogs {
     fn reset_history(&mut self, epoch: i32) {
-        self.floor.raise(epoch);
-        self.committed = Chain::default();
-        self.watermarks.clear();
+        self.epoch_floor.raise(epoch);
+        self.committed_prefix = BatchHashChain::default();
+        self.watermark_by_epoch.clear();
     }
 
     /// Checks a broker's log when its high watermark reaches `end`, and extends the committed
     /// prefix.
     fn on_watermark(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
-        if !self.floor.includes(epoch) {
+        if !self.epoch_floor.includes(epoch) {
             return Ok(());
         }
-        let watermark = self.watermarks.entry(epoch).or_default();
+        let watermark = self.watermark_by_epoch.entry(epoch).or_default();
         *watermark = (*watermark).max(end);
-        let log = self.hosts.entry(host).or_default();
-        let own = log.batches_before(end);
-        let committed = self.committed.batches_before(end);
+        let log = self.by_host.entry(host).or_default();
+        let own = log.count_batches_before(end);
+        let committed = self.committed_prefix.count_batches_before(end);
         let common = own.min(committed);
-        if log.prefix_hash(common) != self.committed.prefix_hash(common) {
-            let pairs = log.0.iter().zip(&self.committed.0);
+        if log.prefix_hash(common) != self.committed_prefix.prefix_hash(common) {
+            let pairs = log.0.iter().zip(&self.committed_prefix.0);
             let (own, committed) = pairs
                 .clone()
                 .find(|(a, b)| a.chain_hash != b.chain_hash)
                 .expect("the hashes differ, so some batch differs");
-            let show = |b: &Batch| format!("{}..={} of epoch {}", b.first, b.last, b.epoch);
+            let show = |b: &ChainedBatch| {
+                format!("{}..={} of epoch {}", b.first_offset, b.last_offset, b.epoch)
+            };
             return Err(format!(
                 "its log has {} where {} exposed {}{}",
                 show(own),
-                node_name(self.exposed_by),
+                node_name(self.first_exposing_host),
                 show(committed),
                 if own.crc == committed.crc { "" } else { ", with a different checksum" }
             ));
@@ -119,53 +121,57 @@ impl Logs {
         if own < committed {
             return Err(format!(
                 "its log lacks offset {}, which {} exposed",
-                self.committed.0[own].first,
-                node_name(self.exposed_by)
+                self.committed_prefix.0[own].first_offset,
+                node_name(self.first_exposing_host)
             ));
         }
-        if own > self.committed.0.len() {
-            self.committed.0.extend_from_slice(&log.0[committed..own]);
-            self.exposed_by = host;
+        if own > self.committed_prefix.0.len() {
+            self.committed_prefix.0.extend_from_slice(&log.0[committed..own]);
+            self.first_exposing_host = host;
         }
         Ok(())
     }
 
     /// Handles a broker deleting the records before `start`, which may be beyond its log end.
     fn on_log_start(&mut self, host: usize, start: i64) {
-        if self.hosts.get(&host).is_some_and(|log| log.end() > start) {
+        if self.by_host.get(&host).is_some_and(|log| log.end_offset() > start) {
             return;
         }
-        let others = self.hosts.iter().filter(|(other, _)| **other != host).map(|(_, log)| log);
-        let known = [&self.committed].into_iter().chain(others).find(|log| log.end() >= start);
+        let others = self.by_host.iter().filter(|(other, _)| **other != host).map(|(_, log)| log);
+        let known = [&self.committed_prefix]
+            .into_iter()
+            .chain(others)
+            .find(|log| log.end_offset() >= start);
         let mut log = known.cloned().unwrap_or_default();
         log.truncate(start);
-        self.hosts.insert(host, log);
+        self.by_host.insert(host, log);
     }
 
     /// Truncates a broker's log to `end` in `epoch`. Fails if that removes a committed batch.
     fn on_truncate(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
-        let watermark = self.watermarks.range(..=epoch).map(|(_, end)| *end).max().unwrap_or(0);
-        let log = self.hosts.entry(host).or_default();
-        let kept = log.batches_before(end);
-        let common = log.0.len().min(self.committed.batches_before(watermark));
+        let watermark =
+            self.watermark_by_epoch.range(..=epoch).map(|(_, end)| *end).max().unwrap_or(0);
+        let log = self.by_host.entry(host).or_default();
+        let kept = log.count_batches_before(end);
+        let common = log.0.len().min(self.committed_prefix.count_batches_before(watermark));
         // If the first removed batch matches the committed prefix, it was committed.
-        let removes_committed =
-            kept < common && log.prefix_hash(kept + 1) == self.committed.prefix_hash(kept + 1);
+        let removes_committed = kept < common
+            && log.prefix_hash(kept + 1) == self.committed_prefix.prefix_hash(kept + 1);
         log.truncate(end);
         match removes_committed {
             true => Err(format!(
                 "offset {} was below the high watermark that {} exposed",
-                self.committed.0[kept].first,
-                node_name(self.exposed_by)
+                self.committed_prefix.0[kept].first_offset,
+                node_name(self.first_exposing_host)
             )),
             false => Ok(()),
         }
     }
 
-    fn apply(&mut self, host: usize, event: &BrokerEvent) -> Result<(), String> {
+    fn on_broker_event(&mut self, host: usize, event: &BrokerEvent) -> Result<(), String> {
         match event {
             BrokerEvent::LogOpened { start, end, .. } => {
-                self.hosts.entry(host).or_default().truncate(*end);
+                self.by_host.entry(host).or_default().truncate(*end);
                 if *start > 0 {
                     // The broker may have died before it could emit `LogStarts`.
                     self.on_log_start(host, *start);
@@ -177,7 +183,7 @@ impl Logs {
                 Ok(())
             }
             BrokerEvent::Appended { epoch, first, last, crc, .. } => {
-                self.hosts.entry(host).or_default().append(*epoch, *first, *last, *crc);
+                self.by_host.entry(host).or_default().append(*epoch, *first, *last, *crc);
                 Ok(())
             }
             BrokerEvent::Truncated { end, epoch, .. } => {
@@ -200,7 +206,7 @@ impl Logs {
 
 #[derive(Default)]
 struct ReplicasEqualBelowHighWatermark {
-    partitions: PerPartition<Logs>,
+    partitions: PerPartition<ReplicaLogs>,
 }
 
 impl ReplicasEqualBelowHighWatermark {
@@ -213,16 +219,16 @@ impl ReplicasEqualBelowHighWatermark {
         else {
             return Ok(());
         };
-        let result = get_or_default(&mut self.partitions, place).apply(host, event);
-        result.map_err(|why| Finding::at(host, format!("{place}: {} {why}", node_name(host))))
+        let result = get_or_default(&mut self.partitions, place).on_broker_event(host, event);
+        result.map_err(|why| Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
     }
 }
 
 impl Check for ReplicasEqualBelowHighWatermark {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = history_reset(fact, view) {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some((place, epoch)) = detect_history_reset(fact, view) {
             get_or_default(&mut self.partitions, place).reset_history(epoch);
         }
         fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
@@ -232,7 +238,9 @@ impl Check for ReplicasEqualBelowHighWatermark {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{appended, exposes, log_starts, opened, truncated};
+    use crate::broker::in_sync::tests::{
+        appended_event, log_opened_event, log_start_event, log_truncated_event, watermark_event,
+    };
 
     fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = ReplicasEqualBelowHighWatermark::default();
@@ -241,31 +249,31 @@ mod tests {
     }
 
     /// n1 and n2 hold offsets 0..=4 of epoch 1 and have exposed them. n1 also holds 5..=9.
-    fn cluster() -> Vec<(usize, BrokerEvent)> {
+    fn setup_events() -> Vec<(usize, BrokerEvent)> {
         vec![
-            (0, appended(1, 0, 4, 7)),
-            (1, appended(1, 0, 4, 7)),
-            (0, exposes(1, 5)),
-            (1, exposes(1, 5)),
-            (0, appended(1, 5, 9, 8)),
+            (0, appended_event(1, 0, 4, 7)),
+            (1, appended_event(1, 0, 4, 7)),
+            (0, watermark_event(1, 5)),
+            (1, watermark_event(1, 5)),
+            (0, appended_event(1, 5, 9, 8)),
         ]
     }
 
-    fn after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        run_check(&[cluster(), events.to_vec()].concat())
+    fn run_check_after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+        run_check(&[setup_events(), events.to_vec()].concat())
     }
 
     #[test]
     fn uncommitted_tails_may_differ_and_be_truncated() {
-        after_setup(&[
-            (1, appended(2, 5, 6, 9)),
-            (1, exposes(2, 7)),
-            (0, truncated(5, 2)),
-            (0, appended(2, 5, 6, 9)),
-            (0, exposes(2, 7)),
-            (2, appended(1, 0, 4, 7)),
-            (2, exposes(2, 3)),
-            (2, exposes(2, 5)),
+        run_check_after_setup(&[
+            (1, appended_event(2, 5, 6, 9)),
+            (1, watermark_event(2, 7)),
+            (0, log_truncated_event(5, 2)),
+            (0, appended_event(2, 5, 6, 9)),
+            (0, watermark_event(2, 7)),
+            (2, appended_event(1, 0, 4, 7)),
+            (2, watermark_event(2, 3)),
+            (2, watermark_event(2, 5)),
         ])
         .unwrap();
     }
@@ -273,42 +281,50 @@ mod tests {
     #[test]
     fn log_restarted_at_start_offset_inherits_deleted_prefix() {
         let late = |crc| {
-            after_setup(&[
-                (0, exposes(1, 10)),
-                (2, log_starts(5)),
-                (2, appended(1, 5, 9, crc)),
-                (2, exposes(1, 10)),
+            run_check_after_setup(&[
+                (0, watermark_event(1, 10)),
+                (2, log_start_event(5)),
+                (2, appended_event(1, 5, 9, crc)),
+                (2, watermark_event(1, 10)),
             ])
         };
         late(8).unwrap();
         assert!(late(9).unwrap_err().contains("a different checksum"));
-        after_setup(&[
-            (1, log_starts(3)),
-            (0, exposes(1, 10)),
-            (1, appended(1, 5, 9, 8)),
-            (1, exposes(1, 10)),
+        run_check_after_setup(&[
+            (1, log_start_event(3)),
+            (0, watermark_event(1, 10)),
+            (1, appended_event(1, 5, 9, 8)),
+            (1, watermark_event(1, 10)),
         ])
         .expect("a replica that deletes a prefix keeps the rest of its log");
     }
 
     #[test]
     fn untruncated_divergent_tail_is_a_violation() {
-        let events = [(1, appended(2, 5, 9, 9)), (1, exposes(2, 10)), (0, exposes(2, 10))];
+        let events = [
+            (1, appended_event(2, 5, 9, 9)),
+            (1, watermark_event(2, 10)),
+            (0, watermark_event(2, 10)),
+        ];
         assert_eq!(
-            after_setup(&events).unwrap_err(),
+            run_check_after_setup(&events).unwrap_err(),
             "t-0: n1 differs from the committed log below high watermark 10; its log has 5..=9 \
              of epoch 1 where n2 exposed 5..=9 of epoch 2, with a different checksum"
         );
-        let early = [(2, appended(1, 0, 3, 7)), (2, appended(1, 4, 4, 7)), (2, exposes(1, 5))];
+        let early = [
+            (2, appended_event(1, 0, 3, 7)),
+            (2, appended_event(1, 4, 4, 7)),
+            (2, watermark_event(1, 5)),
+        ];
         assert!(
-            after_setup(&early).unwrap_err().contains("0..=3 of epoch 1"),
+            run_check_after_setup(&early).unwrap_err().contains("0..=3 of epoch 1"),
             "the batch boundaries differ"
         );
     }
 
     #[test]
     fn watermark_beyond_log_end_is_a_violation() {
-        let text = after_setup(&[(2, exposes(1, 5))]).unwrap_err();
+        let text = run_check_after_setup(&[(2, watermark_event(1, 5))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n3 differs from the committed log below high watermark 5; its log lacks offset \
@@ -319,32 +335,38 @@ mod tests {
 
     #[test]
     fn exposed_records_must_not_be_truncated() {
-        let text = after_setup(&[(1, truncated(0, 1))]).unwrap_err();
+        let text = run_check_after_setup(&[(1, log_truncated_event(0, 1))]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n2 truncated committed records from offset 0 in epoch 1; offset 0 was below \
              the high watermark that n1 exposed"
         );
-        after_setup(&[(0, truncated(5, 2))]).expect("the tail was never exposed");
-        after_setup(&[(0, exposes(3, 10)), (0, truncated(5, 2))])
+        run_check_after_setup(&[(0, log_truncated_event(5, 2))])
+            .expect("the tail was never exposed");
+        run_check_after_setup(&[(0, watermark_event(3, 10)), (0, log_truncated_event(5, 2))])
             .expect("the tail was exposed only in a later epoch");
-        after_setup(&[(0, exposes(3, 10)), (0, truncated(5, 4))])
+        run_check_after_setup(&[(0, watermark_event(3, 10)), (0, log_truncated_event(5, 4))])
             .expect_err("the tail was exposed in an earlier epoch");
-        after_setup(&[(1, opened(0)), (1, appended(1, 0, 4, 7)), (1, exposes(1, 5))])
-            .expect("the records were lost, not truncated");
+        run_check_after_setup(&[
+            (1, log_opened_event(0)),
+            (1, appended_event(1, 0, 4, 7)),
+            (1, watermark_event(1, 5)),
+        ])
+        .expect("the records were lost, not truncated");
     }
 
     #[test]
     fn chain_starts_over_after_history_reset() {
-        let mut logs = Logs::default();
-        for (host, event) in cluster() {
-            logs.apply(host, &event).unwrap();
+        let mut logs = ReplicaLogs::default();
+        for (host, event) in setup_events() {
+            logs.on_broker_event(host, &event).unwrap();
         }
         logs.reset_history(3);
-        logs.apply(0, &truncated(0, 3)).unwrap();
-        logs.apply(1, &exposes(1, 5)).expect("epochs before the reset are ignored");
-        logs.apply(2, &appended(3, 0, 1, 9)).unwrap();
-        logs.apply(2, &exposes(3, 2)).unwrap();
-        assert!(logs.apply(1, &exposes(3, 2)).is_err());
+        logs.on_broker_event(0, &log_truncated_event(0, 3)).unwrap();
+        logs.on_broker_event(1, &watermark_event(1, 5))
+            .expect("epochs before the reset are ignored");
+        logs.on_broker_event(2, &appended_event(3, 0, 1, 9)).unwrap();
+        logs.on_broker_event(2, &watermark_event(3, 2)).unwrap();
+        assert!(logs.on_broker_event(1, &watermark_event(3, 2)).is_err());
     }
 }

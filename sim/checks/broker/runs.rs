@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub(crate) struct RangeMap<T> {
     /// The runs, by their first key.
-    runs: BTreeMap<u64, Run<T>>,
+    runs: BTreeMap<u64, RangeRun<T>>,
 }
 
 /// `len` consecutive keys that map to consecutive values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Run<T> {
+pub(crate) struct RangeRun<T> {
     /// The first key.
-    pub(crate) first: u64,
+    pub(crate) first_key: u64,
     /// The number of keys.
     pub(crate) len: u64,
     /// The value of the first key.
@@ -30,31 +30,31 @@ pub(crate) struct Run<T> {
 
 /// An attempt to insert a key that already has a different value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Conflict<T> {
+pub(crate) struct InsertConflict<T> {
     /// The first conflicting key.
     pub(crate) key: u64,
     /// The existing tag and value.
-    pub(crate) old: (T, u64),
+    pub(crate) existing: (T, u64),
     /// The rejected tag and value.
-    pub(crate) new: (T, u64),
+    pub(crate) rejected: (T, u64),
 }
 
-impl<T> Run<T> {
+impl<T> RangeRun<T> {
     /// Returns the key after the last one.
-    pub(crate) fn end(&self) -> u64 {
-        self.first + self.len
+    pub(crate) fn end_key(&self) -> u64 {
+        self.first_key + self.len
     }
 
     /// Returns the first key and the length of the part of the run whose values are at least
     /// `value`.
-    fn suffix_from(&self, value: u64) -> (u64, u64) {
+    fn keys_from_value(&self, value: u64) -> (u64, u64) {
         let before = value.saturating_sub(self.first_value).min(self.len);
-        (self.first + before, self.len - before)
+        (self.first_key + before, self.len - before)
     }
 
     /// Returns the value of `key`, which must be at least `first`.
     fn value_of(&self, key: u64) -> u64 {
-        self.first_value.wrapping_add(key - self.first)
+        self.first_value.wrapping_add(key - self.first_key)
     }
 }
 
@@ -66,39 +66,44 @@ impl<T> Default for RangeMap<T> {
 
 impl<T: Copy + Eq> RangeMap<T> {
     /// Inserts a run. Fails if one of its keys already has a different value or tag.
-    pub(crate) fn insert(&mut self, run: Run<T>) -> Result<(), Conflict<T>> {
+    pub(crate) fn insert(&mut self, run: RangeRun<T>) -> Result<(), InsertConflict<T>> {
         if run.len == 0 {
             return Ok(());
         }
         let mut merged = run;
-        let mut end = run.end();
+        let mut end = run.end_key();
         let mut joined = Vec::new();
-        let from = self.runs.range(..run.first).next_back().map_or(run.first, |(first, _)| *first);
-        for other in self.runs.range(from..=run.end()).map(|(_, other)| *other) {
-            let low = run.first.max(other.first);
-            let high = run.end().min(other.end());
+        let from =
+            self.runs.range(..run.first_key).next_back().map_or(run.first_key, |(first, _)| *first);
+        for other in self.runs.range(from..=run.end_key()).map(|(_, other)| *other) {
+            let low = run.first_key.max(other.first_key);
+            let high = run.end_key().min(other.end_key());
             // The runs agree if they have the same tag and the same difference between value and
             // key.
-            let agrees = other.first_value.wrapping_sub(other.first)
-                == run.first_value.wrapping_sub(run.first)
+            let agrees = other.first_value.wrapping_sub(other.first_key)
+                == run.first_value.wrapping_sub(run.first_key)
                 && other.tag == run.tag;
             if low < high && !agrees {
-                let old = (other.tag, other.value_of(low));
-                return Err(Conflict { key: low, old, new: (run.tag, run.value_of(low)) });
+                let existing = (other.tag, other.value_of(low));
+                return Err(InsertConflict {
+                    key: low,
+                    existing,
+                    rejected: (run.tag, run.value_of(low)),
+                });
             }
             if low <= high && agrees {
-                joined.push(other.first);
-                if other.first < merged.first {
-                    (merged.first, merged.first_value) = (other.first, other.first_value);
+                joined.push(other.first_key);
+                if other.first_key < merged.first_key {
+                    (merged.first_key, merged.first_value) = (other.first_key, other.first_value);
                 }
-                end = end.max(other.end());
+                end = end.max(other.end_key());
             }
         }
         for first in joined {
             self.runs.remove(&first);
         }
-        merged.len = end - merged.first;
-        self.runs.insert(merged.first, merged);
+        merged.len = end - merged.first_key;
+        self.runs.insert(merged.first_key, merged);
         Ok(())
     }
 
@@ -106,13 +111,13 @@ impl<T: Copy + Eq> RangeMap<T> {
     pub(crate) fn first_missing(&self, first: u64, len: u64) -> Option<u64> {
         let mut next = first;
         if let Some((_, run)) = self.runs.range(..=first).next_back() {
-            next = next.max(run.end());
+            next = next.max(run.end_key());
         }
         for (_, run) in self.runs.range(first..first + len) {
-            if run.first > next {
+            if run.first_key > next {
                 break;
             }
-            next = next.max(run.end());
+            next = next.max(run.end_key());
         }
         (next < first + len).then_some(next)
     }
@@ -121,30 +126,33 @@ impl<T: Copy + Eq> RangeMap<T> {
     pub(crate) fn count_missing(&self, first: u64, len: u64) -> u64 {
         let end = first + len;
         let from = self.runs.range(..=first).next_back().map_or(first, |(first, _)| *first);
-        let overlap = |run: &Run<T>| run.end().min(end).saturating_sub(run.first.max(first));
+        let overlap =
+            |run: &RangeRun<T>| run.end_key().min(end).saturating_sub(run.first_key.max(first));
         len - self.runs.range(from..end).map(|(_, run)| overlap(run)).sum::<u64>()
     }
 
     /// Returns the first key in `first..first + len` that is in the map.
     pub(crate) fn first_present(&self, first: u64, len: u64) -> Option<u64> {
         let before = self.runs.range(..=first).next_back();
-        if before.is_some_and(|(_, run)| run.end() > first) {
+        if before.is_some_and(|(_, run)| run.end_key() > first) {
             return Some(first);
         }
         self.runs.range(first..first + len).next().map(|(first, _)| *first)
     }
 
     /// Returns the run that contains `key`, the previous run and the next run.
-    pub(crate) fn around(&self, key: u64) -> [Option<Run<T>>; 3] {
+    pub(crate) fn run_and_neighbors(&self, key: u64) -> [Option<RangeRun<T>>; 3] {
         let containing = self.runs.range(..=key).next_back().map(|(_, run)| *run);
-        let Some(containing) = containing.filter(|run| key < run.end()) else { return [None; 3] };
-        let before = self.runs.range(..containing.first).next_back().map(|(_, run)| *run);
-        let after = self.runs.range(containing.end()..).next().map(|(_, run)| *run);
+        let Some(containing) = containing.filter(|run| key < run.end_key()) else {
+            return [None; 3];
+        };
+        let before = self.runs.range(..containing.first_key).next_back().map(|(_, run)| *run);
+        let after = self.runs.range(containing.end_key()..).next().map(|(_, run)| *run);
         [Some(containing), before, after]
     }
 
     /// Iterates over the runs in key order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Run<T>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &RangeRun<T>> {
         self.runs.values()
     }
 }
@@ -154,21 +162,21 @@ pub(crate) type RangeSet = RangeMap<()>;
 
 impl RangeMap<()> {
     /// Adds `first..first + len` to the set.
-    pub(crate) fn add(&mut self, first: u64, len: u64) {
-        self.insert(Run { first, len, first_value: first, tag: () })
+    pub(crate) fn add(&mut self, first_key: u64, len: u64) {
+        self.insert(RangeRun { first_key, len, first_value: first_key, tag: () })
             .expect("a set maps each key to itself, so it has no conflicts");
     }
 
     /// Finds the keys that have a value of at least `min_value` and are not in `set`. Returns the
     /// first such key and their count.
-    pub(crate) fn missing_from(
+    pub(crate) fn keys_missing_from(
         &self,
         set: Option<&RangeSet>,
         min_value: u64,
     ) -> (Option<u64>, u64) {
         let empty = RangeSet::default();
         let set = set.unwrap_or(&empty);
-        let runs = || self.iter().map(|run| run.suffix_from(min_value));
+        let runs = || self.iter().map(|run| run.keys_from_value(min_value));
         let first = runs().find_map(|(first, len)| set.first_missing(first, len));
         (first, runs().map(|(first, len)| set.count_missing(first, len)).sum())
     }
@@ -182,13 +190,14 @@ mod tests {
 
     use super::*;
 
-    fn run(first: u64, len: u64, to: u64) -> Run<u8> {
-        Run { first, len, first_value: to, tag: 0 }
+    fn range_run(first_key: u64, len: u64, to: u64) -> RangeRun<u8> {
+        RangeRun { first_key, len, first_value: to, tag: 0 }
     }
 
     #[test]
     fn suffix_starts_at_any_value() {
-        let suffixes = [0, 100, 103, 104, 200].map(|value| run(7, 4, 100).suffix_from(value));
+        let suffixes =
+            [0, 100, 103, 104, 200].map(|value| range_run(7, 4, 100).keys_from_value(value));
         assert_eq!(suffixes, [(7, 4), (7, 4), (10, 1), (11, 0), (11, 0)]);
     }
 
@@ -196,30 +205,33 @@ mod tests {
     fn adjacent_runs_are_merged() {
         let mut runs = RangeMap::default();
         for batch in [3, 0, 1, 2, 1] {
-            runs.insert(run(10 * batch, 10, 100 + 10 * batch)).unwrap();
+            runs.insert(range_run(10 * batch, 10, 100 + 10 * batch)).unwrap();
         }
-        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [run(0, 40, 100)]);
+        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [range_run(0, 40, 100)]);
     }
 
     #[test]
     fn conflicting_value_is_rejected_and_changes_nothing() {
         let mut runs = RangeMap::default();
-        runs.insert(run(10, 10, 110)).unwrap();
-        let conflict = runs.insert(run(15, 10, 116)).unwrap_err();
-        assert_eq!(conflict, Conflict { key: 15, old: (0, 115), new: (0, 116) });
-        let tagged = Run { tag: 1, ..run(5, 6, 105) };
+        runs.insert(range_run(10, 10, 110)).unwrap();
+        let conflict = runs.insert(range_run(15, 10, 116)).unwrap_err();
+        assert_eq!(conflict, InsertConflict { key: 15, existing: (0, 115), rejected: (0, 116) });
+        let tagged = RangeRun { tag: 1, ..range_run(5, 6, 105) };
         assert_eq!(runs.insert(tagged).unwrap_err().key, 10);
-        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [run(10, 10, 110)]);
+        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [range_run(10, 10, 110)]);
     }
 
     #[test]
     fn around_returns_neighbouring_runs() {
         let mut runs = RangeMap::default();
         for (first, to) in [(0, 0), (5, 50), (9, 40)] {
-            runs.insert(run(first, 2, to)).unwrap();
+            runs.insert(range_run(first, 2, to)).unwrap();
         }
-        assert_eq!(runs.around(6), [Some(run(5, 2, 50)), Some(run(0, 2, 0)), Some(run(9, 2, 40))]);
-        assert_eq!(runs.around(7), [None; 3]);
+        assert_eq!(
+            runs.run_and_neighbors(6),
+            [Some(range_run(5, 2, 50)), Some(range_run(0, 2, 0)), Some(range_run(9, 2, 40))]
+        );
+        assert_eq!(runs.run_and_neighbors(7), [None; 3]);
     }
 
     proptest! {
@@ -230,27 +242,27 @@ mod tests {
         ) {
             let mut runs = RangeMap::default();
             let mut plain: BTreeMap<u64, (u8, u64)> = BTreeMap::new();
-            for (first, len, shift, tag) in puts {
-                let run = Run { first, len, first_value: first + 100 * shift, tag };
+            for (first_key, len, shift, tag) in puts {
+                let run = RangeRun { first_key, len, first_value: first_key + 100 * shift, tag };
                 let image = |n: u64| (tag, n + 100 * shift);
                 let conflicts = |n: &u64| plain.get(n).is_some_and(|is| *is != image(*n));
-                let first_conflict = (first..first + len).find(conflicts);
+                let first_conflict = (first_key..first_key + len).find(conflicts);
                 match runs.insert(run) {
                     Ok(()) => {
                         prop_assert_eq!(first_conflict, None);
-                        plain.extend((first..first + len).map(|n| (n, image(n))));
+                        plain.extend((first_key..first_key + len).map(|n| (n, image(n))));
                     }
                     Err(clash) => prop_assert_eq!(first_conflict, Some(clash.key)),
                 }
-                let each = |r: &Run<u8>| {
-                    let Run { first, len, first_value: to, tag } = *r;
-                    (0..len).map(move |i| (first + i, (tag, to + i)))
+                let each = |r: &RangeRun<u8>| {
+                    let RangeRun { first_key, len, first_value: to, tag } = *r;
+                    (0..len).map(move |i| (first_key + i, (tag, to + i)))
                 };
                 let all = runs.iter().flat_map(each);
                 prop_assert_eq!(all.collect::<BTreeMap<_, _>>(), plain.clone());
                 let numbers: Vec<u64> = runs.iter().map(|r| r.len).collect();
                 prop_assert_eq!(numbers.iter().sum::<u64>(), plain.len() as u64);
-                for from in [0, 7, first] {
+                for from in [0, 7, first_key] {
                     let absent = (from..from + 5).find(|n| !plain.contains_key(n));
                     prop_assert_eq!(runs.first_missing(from, 5), absent);
                     let absent = (from..from + 5).filter(|n| !plain.contains_key(n)).count();

@@ -1,4 +1,4 @@
-//! A `sometimes` check for scenarios with `unclean_election` on: an out-of-sync replica became
+//! A `sometimes_check` check for scenarios with `unclean_election` on: an out-of-sync replica became
 //! leader. Acknowledged records may be lost then, so the other checks ignore the partition's
 //! earlier history.
 //!
@@ -6,33 +6,33 @@
 //! which `isr_rules` checks.
 
 use broker::event::BrokerEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition =
-    sometimes("an out-of-sync replica became the leader of a partition", |a| {
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("an out-of-sync replica became the leader of a partition", |a| {
         event_counter::<BrokerEvent>(a, is_unclean_election)
     });
 
-fn is_unclean_election(fact: &Fact<'_>) -> bool {
+fn is_unclean_election(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(BrokerEvent::LeaderBegins { unclean: true, .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::in_sync::tests::{leader_begins, place};
-    use crate::common::counter::tests::count;
+    use crate::broker::in_sync::tests::{leader_begins_event, test_partition};
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn only_unclean_elections_count() {
-        let place = place();
+        let place = test_partition();
         let isr = vec![1];
         let unclean = BrokerEvent::LeaderBegins { place, epoch: 2, end: 0, isr, unclean: true };
-        let clean = leader_begins(3, 0, &[1]);
-        assert_eq!(count(is_unclean_election, &[(0, &clean), (0, &unclean)]), 1);
+        let clean = leader_begins_event(3, 0, &[1]);
+        assert_eq!(count_matching_events(is_unclean_election, &[(0, &clean), (0, &unclean)]), 1);
     }
 }

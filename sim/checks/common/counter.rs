@@ -3,19 +3,19 @@
 use std::any::TypeId;
 
 use host::Event;
-use seed::check::{Check, EventFilter, Fact, Finding, View};
+use seed::check::{Check, CheckView, EventFilter, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 
 use crate::common::entry::reject_argument;
 use crate::common::phase::starts_phase;
 
-struct Counter<S> {
+struct EventCounter<S> {
     event_types: &'static [TypeId],
     ignores: fn(&dyn Event) -> bool,
     predicate: S,
     /// Whether the final fault has begun. Later events result from neither a planned fault nor the
     /// workload.
-    is_over: bool,
+    is_after_final_fault: bool,
     count: u64,
 }
 
@@ -23,7 +23,7 @@ struct Counter<S> {
 /// check takes no argument.
 pub(crate) fn event_counter<E: Event>(
     argument: Option<&str>,
-    predicate: impl FnMut(&Fact<'_>) -> bool + Send + 'static,
+    predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
 ) -> Result<Box<dyn Check>, String> {
     event_counter_except::<E>(argument, |_| false, predicate)
 }
@@ -32,21 +32,27 @@ pub(crate) fn event_counter<E: Event>(
 pub(crate) fn event_counter_except<E: Event>(
     argument: Option<&str>,
     ignores: fn(&dyn Event) -> bool,
-    predicate: impl FnMut(&Fact<'_>) -> bool + Send + 'static,
+    predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
 ) -> Result<Box<dyn Check>, String> {
     reject_argument(argument)?;
     let event_types = const { &[TypeId::of::<KernelEvent>(), TypeId::of::<E>()] };
-    Ok(Box::new(Counter { event_types, ignores, predicate, is_over: false, count: 0 }))
+    Ok(Box::new(EventCounter {
+        event_types,
+        ignores,
+        predicate,
+        is_after_final_fault: false,
+        count: 0,
+    }))
 }
 
-impl<S: FnMut(&Fact<'_>) -> bool> Counter<S> {
-    fn record(&mut self, fact: &Fact<'_>) {
-        self.is_over |= starts_phase(fact, "blackout");
-        self.count += u64::from(!self.is_over && (self.predicate)(fact));
+impl<S: FnMut(&ObservedEvent<'_>) -> bool> EventCounter<S> {
+    fn record(&mut self, fact: &ObservedEvent<'_>) {
+        self.is_after_final_fault |= starts_phase(fact, "blackout");
+        self.count += u64::from(!self.is_after_final_fault && (self.predicate)(fact));
     }
 }
 
-impl<S: FnMut(&Fact<'_>) -> bool + Send> Check for Counter<S> {
+impl<S: FnMut(&ObservedEvent<'_>) -> bool + Send> Check for EventCounter<S> {
     fn hears(&self) -> EventFilter {
         EventFilter::Only(self.event_types)
     }
@@ -55,7 +61,7 @@ impl<S: FnMut(&Fact<'_>) -> bool + Send> Check for Counter<S> {
         (self.ignores)(event)
     }
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.record(fact);
         Ok(())
     }
@@ -70,14 +76,19 @@ pub(crate) mod tests {
     use super::*;
 
     /// Counts the (host, event) pairs that match `predicate`.
-    pub(crate) fn count(
-        predicate: impl FnMut(&Fact<'_>) -> bool,
+    pub(crate) fn count_matching_events(
+        predicate: impl FnMut(&ObservedEvent<'_>) -> bool,
         events: &[(usize, &dyn Event)],
     ) -> u64 {
-        let mut counter =
-            Counter { event_types: &[], ignores: |_| false, predicate, is_over: false, count: 0 };
+        let mut counter = EventCounter {
+            event_types: &[],
+            ignores: |_| false,
+            predicate,
+            is_after_final_fault: false,
+            count: 0,
+        };
         for (host, event) in events {
-            counter.record(&Fact { at: 1, host: *host, boot: 1, event: *event });
+            counter.record(&ObservedEvent { at: 1, host: *host, boot: 1, event: *event });
         }
         counter.count
     }
@@ -87,8 +98,14 @@ pub(crate) mod tests {
         let matching = KernelEvent::Paused;
         let other = KernelEvent::StopAsked;
         let final_fault = KernelEvent::Phase { name: "blackout" };
-        let predicate = |fact: &Fact<'_>| matches!(fact.get(), Some(KernelEvent::Paused));
-        assert_eq!(count(predicate, &[(0, &matching), (1, &other), (2, &matching)]), 2);
-        assert_eq!(count(predicate, &[(0, &matching), (0, &final_fault), (0, &matching)]), 1);
+        let predicate = |fact: &ObservedEvent<'_>| matches!(fact.get(), Some(KernelEvent::Paused));
+        assert_eq!(
+            count_matching_events(predicate, &[(0, &matching), (1, &other), (2, &matching)]),
+            2
+        );
+        assert_eq!(
+            count_matching_events(predicate, &[(0, &matching), (0, &final_fault), (0, &matching)]),
+            1
+        );
     }
 }

@@ -1,36 +1,40 @@
 //! Constructors for a check's `WORD`, its entry in the registry.
 
 use seed::check::Check;
-use seed::registry::{CheckDefinition, MakeCheck, Property};
+use seed::registry::{CheckDefinition, MakeCheck, PropertyKind};
 
 /// Creates a registry entry without a name. The list in the directory's `mod.rs` names it after its
 /// module.
-const fn unnamed(property: Property, about: &'static str, make: MakeCheck) -> CheckDefinition {
+const fn unnamed_definition(
+    property: PropertyKind,
+    about: &'static str,
+    make: MakeCheck,
+) -> CheckDefinition {
     CheckDefinition { word: "", about, claim: property, make }
 }
 
 /// An invariant: it must hold at every moment.
-pub(crate) const fn always(about: &'static str, make: MakeCheck) -> CheckDefinition {
-    unnamed(Property::Always, about, make)
+pub(crate) const fn always_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
+    unnamed_definition(PropertyKind::Always, about, make)
 }
 
 /// A liveness property: it must eventually hold after all faults are healed.
-pub(crate) const fn eventually(about: &'static str, make: MakeCheck) -> CheckDefinition {
-    unnamed(Property::Eventually, about, make)
+pub(crate) const fn eventually_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
+    unnamed_definition(PropertyKind::Eventually, about, make)
 }
 
 /// A situation that some runs of a sweep should reach.
-pub(crate) const fn sometimes(about: &'static str, make: MakeCheck) -> CheckDefinition {
-    unnamed(Property::Sometimes, about, make)
+pub(crate) const fn sometimes_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
+    unnamed_definition(PropertyKind::Sometimes, about, make)
 }
 
 /// A group of metrics that every run collects.
 pub(crate) const fn metric_group(about: &'static str, make: MakeCheck) -> CheckDefinition {
-    unnamed(Property::Measures, about, make)
+    unnamed_definition(PropertyKind::Measures, about, make)
 }
 
 /// Creates a check that takes no argument.
-pub(crate) fn without_argument<C: Check + Default + 'static>(
+pub(crate) fn make_without_argument<C: Check + Default + 'static>(
     argument: Option<&str>,
 ) -> Result<Box<dyn Check>, String> {
     reject_argument(argument).map(|()| Box::new(C::default()) as Box<dyn Check>)

@@ -1,6 +1,6 @@
 //! Helpers to name a node and to detect the end of its process.
 
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::event::KernelEvent;
 
 /// Returns the name of the node with index `host`: `n1` for 0.
@@ -9,7 +9,7 @@ pub(crate) fn node_name(host: usize) -> String {
 }
 
 /// Returns the cause if the event ends the host's process.
-pub(crate) fn termination_cause(fact: &Fact<'_>) -> Option<&'static str> {
+pub(crate) fn termination_cause(fact: &ObservedEvent<'_>) -> Option<&'static str> {
     match fact.get()? {
         KernelEvent::Crashed { .. } => Some("crash"),
         KernelEvent::OutOfMemory { .. } => Some("out-of-memory kill"),

@@ -2,25 +2,25 @@
 
 use host::statistics::quantile;
 use seed::Time;
-use seed::check::{Measure, Unit};
+use seed::check::{Measure, MetricUnit};
 
 /// Returns one metric for each (name, per mille) in `wanted`, or none if there are no samples.
 /// `samples` need not be sorted.
-pub(crate) fn quantiles(samples: &[Time], wanted: &[(&'static str, usize)]) -> Vec<Measure> {
+pub(crate) fn quantile_metrics(samples: &[Time], wanted: &[(&'static str, usize)]) -> Vec<Measure> {
     let mut sorted = samples.to_vec();
     sorted.sort_unstable();
     let metric = |(name, per_mille): &(&'static str, usize)| {
         quantile(&sorted, *per_mille as u64 * 1000).map(|&value| Measure {
             name,
             value,
-            unit: Unit::Time,
+            unit: MetricUnit::Time,
         })
     };
     wanted.iter().filter_map(metric).collect()
 }
 
 /// Returns the rate of `count` events in `span` nanoseconds, in thousandths per second.
-pub(crate) fn rate(count: u64, span: Time) -> u64 {
+pub(crate) fn milli_rate_per_second(count: u64, span: Time) -> u64 {
     let thousandths = u128::from(count) * 1_000_000_000_000 / u128::from(span.max(1));
     u64::try_from(thousandths).unwrap_or(u64::MAX)
 }

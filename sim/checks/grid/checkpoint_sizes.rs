@@ -4,22 +4,26 @@
 //! `datastreamer`.
 
 use grid::event::GridEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a checkpoint writes at most 90% of the page memory, and at least 75% if it was triggered by \
      too many dirty pages",
-    without_argument::<CheckpointSizes>,
+    make_without_argument::<CheckpointSizes>,
 );
 
 #[derive(Default)]
 struct CheckpointSizes;
 
-fn verify(host: usize, (pages, memory): (u64, u64), reason: &str) -> Result<(), Finding> {
+fn check_checkpoint_size(
+    host: usize,
+    (pages, memory): (u64, u64),
+    reason: &str,
+) -> Result<(), Finding> {
     let min = memory * 3 / 4;
     let max = memory * 9 / 10;
     let is_dirty_trigger = reason == "too many dirty pages";
@@ -28,16 +32,16 @@ fn verify(host: usize, (pages, memory): (u64, u64), reason: &str) -> Result<(), 
     }
     let name = node_name(host);
     let text = format!("{name} began a checkpoint of {pages} pages ({reason}), not {min} to {max}");
-    Err(Finding::at(host, text))
+    Err(Finding::on_host(host, text))
 }
 
 impl Check for CheckpointSizes {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(GridEvent::CheckpointStarted { pages, memory, reason }) => {
-                verify(fact.host, (*pages, *memory), reason)
+                check_checkpoint_size(fact.host, (*pages, *memory), reason)
             }
             _ => Ok(()),
         }
@@ -52,10 +56,15 @@ mod tests {
     fn only_timed_checkpoint_may_be_small() {
         let dirty = "too many dirty pages";
         let memory = 130_048;
-        verify(0, (97_536, memory), dirty).unwrap();
-        verify(0, (117_043, memory), dirty).unwrap();
-        verify(0, (10, memory), "timeout").unwrap();
-        assert!(verify(0, (97_535, memory), dirty).unwrap_err().text.contains("97535 pages"));
-        assert!(verify(0, (117_044, memory), "timeout").is_err());
+        check_checkpoint_size(0, (97_536, memory), dirty).unwrap();
+        check_checkpoint_size(0, (117_043, memory), dirty).unwrap();
+        check_checkpoint_size(0, (10, memory), "timeout").unwrap();
+        assert!(
+            check_checkpoint_size(0, (97_535, memory), dirty)
+                .unwrap_err()
+                .text
+                .contains("97535 pages")
+        );
+        assert!(check_checkpoint_size(0, (117_044, memory), "timeout").is_err());
     }
 }

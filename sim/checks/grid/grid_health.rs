@@ -10,32 +10,32 @@
 
 use grid::event::GridEvent;
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures health: 3 (excellent), 2 (good) or 1 (poor), by the rules of the report \
      `datastreamer`",
-    without_argument::<GridHealth>,
+    make_without_argument::<GridHealth>,
 );
 
 /// The grade is poor above this number of lease update failures, or of repeated appends.
-const FAILURES_MAX: u64 = 100;
-/// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY` bytes of
+const GOOD_GRADE_FAILURES_MAX: u64 = 100;
+/// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY_BYTES` bytes of
 /// memory.
 const CHECKPOINT_SPEED_MIN: u64 = 10_000_000;
-const REFERENCE_MEMORY: u64 = 130_048 * 16 * 1024;
+const REFERENCE_MEMORY_BYTES: u64 = 130_048 * 16 * 1024;
 
 #[derive(Default)]
 struct GridHealth {
     has_grid_events: bool,
     /// The size of a node's memory, in pages.
     memory_pages: u64,
-    failures: u64,
+    lease_failures: u64,
     /// Whether any lease update had an unknown outcome.
-    has_unknown_update: bool,
+    has_unknown_lease_update: bool,
     repeated_appends: u64,
     checkpoints: u64,
     slow_checkpoints: u64,
@@ -45,12 +45,12 @@ impl GridHealth {
     fn record(&mut self, event: &GridEvent) {
         self.has_grid_events = true;
         match event {
-            GridEvent::LeaseOutdated => self.failures += 1,
-            GridEvent::LeaseFailed => self.has_unknown_update = true,
+            GridEvent::LeaseOutdated => self.lease_failures += 1,
+            GridEvent::LeaseFailed => self.has_unknown_lease_update = true,
             GridEvent::CheckpointStarted { memory, .. } => self.memory_pages = *memory,
             GridEvent::CheckpointFinished { pages, total_ns, .. } => {
                 let threshold = u128::from(CHECKPOINT_SPEED_MIN) * u128::from(*total_ns);
-                let bytes = u128::from(*pages) * u128::from(REFERENCE_MEMORY)
+                let bytes = u128::from(*pages) * u128::from(REFERENCE_MEMORY_BYTES)
                     / u128::from(self.memory_pages.max(1));
                 self.checkpoints += 1;
                 self.slow_checkpoints += u64::from(bytes * 1_000_000_000 < threshold);
@@ -61,10 +61,15 @@ impl GridHealth {
 
     fn grade(&self) -> u64 {
         let slow = self.slow_checkpoints * 2 > self.checkpoints;
-        match self.failures {
-            _ if slow || self.has_unknown_update || self.repeated_appends > FAILURES_MAX => 1,
+        match self.lease_failures {
+            _ if slow
+                || self.has_unknown_lease_update
+                || self.repeated_appends > GOOD_GRADE_FAILURES_MAX =>
+            {
+                1
+            }
             0 => 3,
-            1..=FAILURES_MAX => 2,
+            1..=GOOD_GRADE_FAILURES_MAX => 2,
             _ => 1,
         }
     }
@@ -73,7 +78,7 @@ impl GridHealth {
 impl Check for GridHealth {
     hears!(GridEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
             self.record(event);
         } else if let Some(RaftEvent::AppendRepeated { .. }) = fact.get() {
@@ -82,8 +87,8 @@ impl Check for GridHealth {
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let grade = Measure { name: "health", value: self.grade(), unit: Unit::Count };
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        let grade = Measure { name: "health", value: self.grade(), unit: MetricUnit::Count };
         if self.has_grid_events { vec![grade] } else { Vec::new() }
     }
 }
@@ -92,7 +97,7 @@ impl Check for GridHealth {
 mod tests {
     use super::*;
 
-    fn grade(failures: u64, repeated: u64, seconds: u64) -> u64 {
+    fn health_grade_for(failures: u64, repeated: u64, seconds: u64) -> u64 {
         let mut check = GridHealth { repeated_appends: repeated, ..GridHealth::default() };
         (0..failures).for_each(|_| check.record(&GridEvent::LeaseOutdated));
         let memory = 130_048;
@@ -111,8 +116,22 @@ mod tests {
 
     #[test]
     fn grades_match_the_report() {
-        assert_eq!([grade(0, 0, 53), grade(10, 0, 111), grade(394, 986, 6)], [3, 2, 1]);
-        assert_eq!([grade(0, 101, 53), grade(101, 0, 53), grade(0, 0, 200)], [1, 1, 1]);
+        assert_eq!(
+            [
+                health_grade_for(0, 0, 53),
+                health_grade_for(10, 0, 111),
+                health_grade_for(394, 986, 6)
+            ],
+            [3, 2, 1]
+        );
+        assert_eq!(
+            [
+                health_grade_for(0, 101, 53),
+                health_grade_for(101, 0, 53),
+                health_grade_for(0, 0, 200)
+            ],
+            [1, 1, 1]
+        );
         let mut check = GridHealth::default();
         check.record(&GridEvent::LeaseFailed);
         assert_eq!(check.grade(), 1);

@@ -4,37 +4,38 @@
 
 use std::any::Any;
 
-use grid::event::{GridEvent, Severity, logged};
+use grid::event::{GridEvent, Severity, logger_and_severity};
 use host::Event;
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures the grid's leases: lease_failures, lease_slow, lease_update_max, leases_expired, \
      primary_changes, peers_unavailable, appends_repeated, warnings",
-    without_argument::<GridLeases>,
+    make_without_argument::<GridLeaseMetrics>,
 );
 
 #[derive(Default)]
-struct GridLeases {
+struct GridLeaseMetrics {
     has_grid_events: bool,
-    failures: u64,
-    slow: u64,
+    failed_updates: u64,
+    slow_updates: u64,
     longest_update: Time,
-    expired: u64,
+    expired_leases: u64,
     primary_changes: u64,
-    unavailable: u64,
+    peers_unavailable: u64,
     repeated_appends: u64,
     warnings: u64,
 }
 
-impl GridLeases {
+impl GridLeaseMetrics {
     fn record(&mut self, event: &dyn Event) {
-        let is_warning = logged(event).is_some_and(|(_, severity)| severity == Severity::Warn);
+        let is_warning =
+            logger_and_severity(event).is_some_and(|(_, severity)| severity == Severity::Warn);
         let event: &dyn Any = event;
         let Some(event) = event.downcast_ref::<GridEvent>() else {
             self.repeated_appends += u64::from(is_warning);
@@ -49,39 +50,43 @@ impl GridLeases {
             GridEvent::LeaseAsked { took_ns, .. } => {
                 self.longest_update = self.longest_update.max(*took_ns)
             }
-            GridEvent::LeaseOutdated => self.failures += 1,
-            GridEvent::LeaseSlow { .. } => self.slow += 1,
-            GridEvent::LeaseExpired { .. } => self.expired += 1,
+            GridEvent::LeaseOutdated => self.failed_updates += 1,
+            GridEvent::LeaseSlow { .. } => self.slow_updates += 1,
+            GridEvent::LeaseExpired { .. } => self.expired_leases += 1,
             GridEvent::PrimaryChanged { .. } => self.primary_changes += 1,
-            GridEvent::PeersUnavailable { .. } => self.unavailable += 1,
+            GridEvent::PeersUnavailable { .. } => self.peers_unavailable += 1,
             _ => {}
         }
     }
 
     fn metrics(&self) -> Vec<Measure> {
-        let count = |name, value| Measure { name, value, unit: Unit::Count };
+        let count = |name, value| Measure { name, value, unit: MetricUnit::Count };
         vec![
-            count("lease_failures", self.failures),
-            count("lease_slow", self.slow),
-            Measure { name: "lease_update_max", value: self.longest_update, unit: Unit::Time },
-            count("leases_expired", self.expired),
+            count("lease_failures", self.failed_updates),
+            count("lease_slow", self.slow_updates),
+            Measure {
+                name: "lease_update_max",
+                value: self.longest_update,
+                unit: MetricUnit::Time,
+            },
+            count("leases_expired", self.expired_leases),
             count("primary_changes", self.primary_changes),
-            count("peers_unavailable", self.unavailable),
+            count("peers_unavailable", self.peers_unavailable),
             count("appends_repeated", self.repeated_appends),
             count("warnings", self.warnings),
         ]
     }
 }
 
-impl Check for GridLeases {
+impl Check for GridLeaseMetrics {
     hears!(GridEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.record(fact.event);
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         if self.has_grid_events { self.metrics() } else { Vec::new() }
     }
 }
@@ -93,7 +98,7 @@ mod tests {
 
     #[test]
     fn warnings_are_counted_by_kind() {
-        let mut check = GridLeases::default();
+        let mut check = GridLeaseMetrics::default();
         check.record(&GridEvent::LeaseOutdated);
         check.record(&GridEvent::PeersUnavailable { group: 3 });
         check.record(&GridEvent::SeedFiltered);
@@ -101,6 +106,6 @@ mod tests {
         check.record(&RaftEvent::AppendRepeated { group: 3, last: 5, committed: 5 });
         let values: Vec<u64> = check.metrics().iter().map(|m| m.value).collect();
         assert_eq!(values, [1, 0, 7, 0, 0, 1, 1, 3]);
-        assert!(check.metrics().iter().all(|m| WORD.about.contains(m.name)));
+        assert!(check.metrics().iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 }

@@ -7,66 +7,66 @@ use std::collections::BTreeMap;
 
 use grid::event::GridEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures the grid's page memory: checkpoints_min, checkpoints_max, log_flushes_min, \
      log_flushes_max (per node); checkpoint_pages_min, checkpoint_pages_max, checkpoint_max, \
      checkpoint_speed_min, checkpoint_speed_max (over all checkpoints); checkpoint_slowest_min, \
      checkpoint_sync_share, page_replacements, throttlings",
-    without_argument::<GridPages>,
+    make_without_argument::<PageMemoryMetrics>,
 );
 
 const PAGE_BYTES: u64 = 16 * 1024;
 
 #[derive(Default)]
-struct NodeStats {
+struct NodeCheckpointStats {
     checkpoints: u64,
-    slowest: Time,
-    flushes: u64,
+    longest_checkpoint: Time,
+    log_flushes: u64,
 }
 
 /// A finished checkpoint.
-struct Checkpoint {
+struct FinishedCheckpoint {
     pages: u64,
-    sync: Time,
-    total: Time,
+    fsync_time: Time,
+    total_time: Time,
 }
 
-impl Checkpoint {
+impl FinishedCheckpoint {
     /// The write speed in bytes per second.
-    fn speed(&self) -> u64 {
+    fn bytes_per_second(&self) -> u64 {
         let bytes = u128::from(self.pages * PAGE_BYTES) * 1_000_000_000;
-        u64::try_from(bytes / u128::from(self.total.max(1))).unwrap_or(u64::MAX)
+        u64::try_from(bytes / u128::from(self.total_time.max(1))).unwrap_or(u64::MAX)
     }
 }
 
 #[derive(Default)]
-struct GridPages {
-    nodes: BTreeMap<usize, NodeStats>,
-    checkpoints: Vec<Checkpoint>,
-    replacements: u64,
+struct PageMemoryMetrics {
+    nodes: BTreeMap<usize, NodeCheckpointStats>,
+    checkpoints: Vec<FinishedCheckpoint>,
+    page_replacements: u64,
     throttlings: u64,
 }
 
-impl GridPages {
+impl PageMemoryMetrics {
     fn record(&mut self, host: usize, event: &GridEvent) {
         let node = self.nodes.entry(host).or_default();
         match event {
             GridEvent::CheckpointFinished { pages, sync_ns, total_ns, .. } => {
                 node.checkpoints += 1;
-                node.slowest = node.slowest.max(*total_ns);
-                self.checkpoints.push(Checkpoint {
+                node.longest_checkpoint = node.longest_checkpoint.max(*total_ns);
+                self.checkpoints.push(FinishedCheckpoint {
                     pages: *pages,
-                    sync: *sync_ns,
-                    total: *total_ns,
+                    fsync_time: *sync_ns,
+                    total_time: *total_ns,
                 });
             }
-            GridEvent::LogFlushed { .. } => node.flushes += 1,
-            GridEvent::ReplacementStarted => self.replacements += 1,
+            GridEvent::LogFlushed { .. } => node.log_flushes += 1,
+            GridEvent::ReplacementStarted => self.page_replacements += 1,
             GridEvent::Throttled { .. } => self.throttlings += 1,
             _ => {}
         }
@@ -75,8 +75,8 @@ impl GridPages {
     fn metrics(&self) -> Vec<Measure> {
         let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            metric("page_replacements", self.replacements, Unit::Count),
-            metric("throttlings", self.throttlings, Unit::Count),
+            metric("page_replacements", self.page_replacements, MetricUnit::Count),
+            metric("throttlings", self.throttlings, MetricUnit::Count),
         ];
         let mut range = |names: [&'static str; 2], unit, values: &mut dyn Iterator<Item = u64>| {
             let all: Vec<u64> = values.collect();
@@ -88,35 +88,41 @@ impl GridPages {
         let nodes = self.nodes.values();
         let done = self.checkpoints.iter();
         let checkpoints = &mut nodes.clone().map(|n| n.checkpoints);
-        range(["checkpoints_min", "checkpoints_max"], Unit::Count, checkpoints);
-        let flushes = &mut nodes.map(|n| n.flushes);
-        range(["log_flushes_min", "log_flushes_max"], Unit::Count, flushes);
+        range(["checkpoints_min", "checkpoints_max"], MetricUnit::Count, checkpoints);
+        let flushes = &mut nodes.map(|n| n.log_flushes);
+        range(["log_flushes_min", "log_flushes_max"], MetricUnit::Count, flushes);
         let pages = &mut done.clone().map(|d| d.pages);
-        range(["checkpoint_pages_min", "checkpoint_pages_max"], Unit::Count, pages);
-        let speeds = &mut done.clone().map(Checkpoint::speed);
-        range(["checkpoint_speed_min", "checkpoint_speed_max"], Unit::Bytes, speeds);
-        let (sync, total) = done.clone().fold((0, 0), |(s, t), d| (s + d.sync, t + d.total));
-        if let Some(longest) = done.map(|d| d.total).max() {
-            out.push(metric("checkpoint_max", longest, Unit::Time));
-            let slowest = self.nodes.values().map(|n| n.slowest).min().unwrap_or_default();
-            out.push(metric("checkpoint_slowest_min", slowest, Unit::Time));
-            out.push(metric("checkpoint_sync_share", sync * 1_000 / total.max(1), Unit::Ratio));
+        range(["checkpoint_pages_min", "checkpoint_pages_max"], MetricUnit::Count, pages);
+        let speeds = &mut done.clone().map(FinishedCheckpoint::bytes_per_second);
+        range(["checkpoint_speed_min", "checkpoint_speed_max"], MetricUnit::Bytes, speeds);
+        let (sync, total) =
+            done.clone().fold((0, 0), |(s, t), d| (s + d.fsync_time, t + d.total_time));
+        if let Some(longest) = done.map(|d| d.total_time).max() {
+            out.push(metric("checkpoint_max", longest, MetricUnit::Time));
+            let slowest =
+                self.nodes.values().map(|n| n.longest_checkpoint).min().unwrap_or_default();
+            out.push(metric("checkpoint_slowest_min", slowest, MetricUnit::Time));
+            out.push(metric(
+                "checkpoint_sync_share",
+                sync * 1_000 / total.max(1),
+                MetricUnit::Ratio,
+            ));
         }
         out
     }
 }
 
-impl Check for GridPages {
+impl Check for PageMemoryMetrics {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
             self.record(fact.host, event);
         }
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         if self.nodes.is_empty() { Vec::new() } else { self.metrics() }
     }
 }
@@ -127,7 +133,7 @@ mod tests {
 
     #[test]
     fn minimum_and_maximum_are_reported() {
-        let mut check = GridPages::default();
+        let mut check = PageMemoryMetrics::default();
         let finished = |pages, seconds: u64| GridEvent::CheckpointFinished {
             pages,
             mark_ns: 0,
@@ -148,6 +154,6 @@ mod tests {
             (8_192_000, 4_000_000_000)
         );
         assert_eq!(value("checkpoint_slowest_min"), 1_000_000_000);
-        assert!(all.iter().all(|m| WORD.about.contains(m.name)));
+        assert!(all.iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 }

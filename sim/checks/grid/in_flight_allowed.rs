@@ -3,34 +3,37 @@
 //! seen. Rows in incomplete batches count too. Clients that do not stream are not checked. Source:
 //! the formula in the report `datastreamer`.
 
-use grid::stream::StreamEvent;
-use seed::check::{Check, Fact, Finding, View};
+use grid::stream::LoadClientEvent;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a streaming client never has more rows in flight than its settings allow",
-    without_argument::<InFlightAllowed>,
+    make_without_argument::<RowsInFlightBounded>,
 );
 
 #[derive(Default)]
-struct InFlightAllowed;
+struct RowsInFlightBounded;
 
-fn verify(host: usize, event: &StreamEvent) -> Result<(), Finding> {
+fn check_rows_in_flight(host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
     match event {
-        StreamEvent::Enlisted { in_flight, allowed, .. } if in_flight > allowed => Err(
-            Finding::at(host, format!("{in_flight} rows are in flight; the limit is {allowed}")),
-        ),
+        LoadClientEvent::Enlisted { in_flight, allowed, .. } if in_flight > allowed => {
+            Err(Finding::on_host(
+                host,
+                format!("{in_flight} rows are in flight; the limit is {allowed}"),
+            ))
+        }
         _ => Ok(()),
     }
 }
 
-impl Check for InFlightAllowed {
-    hears!(StreamEvent);
+impl Check for RowsInFlightBounded {
+    hears!(LoadClientEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        fact.get().map_or(Ok(()), |event| verify(fact.host, event))
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        fact.get().map_or(Ok(()), |event| check_rows_in_flight(fact.host, event))
     }
 }
 
@@ -41,8 +44,8 @@ mod tests {
     #[test]
     fn rows_in_flight_may_reach_but_not_exceed_limit() {
         let event =
-            |in_flight| StreamEvent::Enlisted { partition: 0, rows: 5, in_flight, allowed: 50 };
-        verify(5, &event(50)).unwrap();
-        assert!(verify(5, &event(51)).is_err());
+            |in_flight| LoadClientEvent::Enlisted { partition: 0, rows: 5, in_flight, allowed: 50 };
+        check_rows_in_flight(5, &event(50)).unwrap();
+        assert!(check_rows_in_flight(5, &event(51)).is_err());
     }
 }

@@ -3,26 +3,26 @@
 //! is still being built is not checked.
 
 use grid::event::GridEvent;
-use seed::check::{Check, Fact, Finding, View};
-use seed::evidence::Evidence;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a partition's indexes contain each row of its table exactly once, and rows match what was \
      sent",
-    without_argument::<IndexConsistent>,
+    make_without_argument::<IndexConsistent>,
 );
 
 #[derive(Default)]
 struct IndexConsistent {
     /// Whether any partition was scanned.
-    scanned: bool,
+    has_scanned_partition: bool,
 }
 
-fn verify(host: usize, event: &GridEvent) -> Result<(), Finding> {
+fn check_scan_mismatches(host: usize, event: &GridEvent) -> Result<(), Finding> {
     match event {
         GridEvent::Scanned { partition, rows, mismatches } if *mismatches > 0 => {
             let text = format!(
@@ -31,7 +31,7 @@ fn verify(host: usize, event: &GridEvent) -> Result<(), Finding> {
                  what was sent",
                 node_name(host)
             );
-            Err(Finding::at(host, text))
+            Err(Finding::on_host(host, text))
         }
         _ => Ok(()),
     }
@@ -40,16 +40,16 @@ fn verify(host: usize, event: &GridEvent) -> Result<(), Finding> {
 impl Check for IndexConsistent {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        self.scanned |= matches!(fact.get(), Some(GridEvent::Scanned { .. }));
-        fact.get().map_or(Ok(()), |event| verify(fact.host, event))
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.has_scanned_partition |= matches!(fact.get(), Some(GridEvent::Scanned { .. }));
+        fact.get().map_or(Ok(()), |event| check_scan_mismatches(fact.host, event))
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        if self.scanned {
-            return Evidence::default();
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        if self.has_scanned_partition {
+            return CheckEvidence::default();
         }
-        Evidence::default().gap(
+        CheckEvidence::default().with_vacuity_reason(
             "`index_consistent` checked nothing: no partition was scanned (`data_streamer` scans \
              after its last row)",
         )
@@ -63,7 +63,12 @@ mod tests {
     #[test]
     fn missing_index_entry_fails() {
         let scanned = |mismatches| GridEvent::Scanned { partition: 3, rows: 100, mismatches };
-        verify(1, &scanned(0)).unwrap();
-        assert!(verify(1, &scanned(2)).unwrap_err().text.starts_with("n2: 2 index entries"));
+        check_scan_mismatches(1, &scanned(0)).unwrap();
+        assert!(
+            check_scan_mismatches(1, &scanned(2))
+                .unwrap_err()
+                .text
+                .starts_with("n2: 2 index entries")
+        );
     }
 }

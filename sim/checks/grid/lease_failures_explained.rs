@@ -12,32 +12,32 @@
 //! leader during it, or if it is a new leader's first stall, because the previous leader's updates
 //! may or may not take effect meanwhile. Source: Apache Ignite 3, `LeaseUpdater`.
 
-use grid::META;
+use grid::META_GROUP_ID;
 use grid::event::GridEvent;
-use host::unit::{millis, nanos, parse_duration};
+use host::unit::{nanos, parse_duration, show_millis};
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Conclusion, Fact, Finding, View};
+use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always;
+use crate::common::entry::always_check;
 
 /// The default interval between runs of the lease updater.
-pub(crate) const DEFAULT_INTERVAL_NS: u64 = 500_000_000;
+pub(crate) const DEFAULT_UPDATE_INTERVAL_NS: u64 = 500_000_000;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "one lease update fails for every 500 ms (or the interval in parentheses) that a successful \
      update spent waiting for its response",
-    make,
+    make_check,
 );
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let interval_ns =
-        argument.map_or(Ok(DEFAULT_INTERVAL_NS), |text| parse_duration(text).map(nanos))?;
-    if interval_ns == 0 {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+    let update_interval_ns =
+        argument.map_or(Ok(DEFAULT_UPDATE_INTERVAL_NS), |text| parse_duration(text).map(nanos))?;
+    if update_interval_ns == 0 {
         return Err("the update interval must be greater than 0".into());
     }
-    Ok(Box::new(LeaseFailuresExplained { interval_ns, ..LeaseFailuresExplained::default() }))
+    Ok(Box::new(LeaseFailuresExplained { update_interval_ns, ..LeaseFailuresExplained::default() }))
 }
 
 /// One lease update request.
@@ -50,12 +50,12 @@ struct LeaseUpdate {
     /// The time until the node saw the updated leases, or `None` if the update failed.
     visible_after_ns: Option<u64>,
     /// Whether the outcome is unknown.
-    is_unknown: bool,
+    is_outcome_unknown: bool,
 }
 
 #[derive(Default)]
 struct LeaseFailuresExplained {
-    interval_ns: u64,
+    update_interval_ns: u64,
     updates: Vec<LeaseUpdate>,
     /// The times at which the metastorage elected a leader.
     election_times: Vec<Time>,
@@ -79,7 +79,7 @@ fn success_intervals(updates: &[LeaseUpdate]) -> Vec<[Time; 2]> {
 
 /// Merges overlapping intervals of successful updates into stalls. Returns each stall's duration
 /// and number of successful updates.
-fn stalls(intervals: impl Iterator<Item = [Time; 2]>) -> Vec<(Time, u64)> {
+fn merge_into_stalls(intervals: impl Iterator<Item = [Time; 2]>) -> Vec<(Time, u64)> {
     let mut stalls: Vec<([Time; 2], u64)> = Vec::new();
     for [from, to] in intervals {
         match stalls.last_mut() {
@@ -100,7 +100,7 @@ impl LeaseFailuresExplained {
             start: from,
             end: to,
             visible_after_ns: known_ns,
-            is_unknown: false,
+            is_outcome_unknown: false,
         });
     }
 
@@ -120,7 +120,7 @@ impl LeaseFailuresExplained {
             }
             let stall = &updates[start..next];
             let is_checkable =
-                |update: &LeaseUpdate| !update.is_unknown && update.host == stall[0].host;
+                |update: &LeaseUpdate| !update.is_outcome_unknown && update.host == stall[0].host;
             let had_election = self.election_times.iter().any(|at| (before..=end).contains(at));
             if !had_election && stall.iter().all(is_checkable) {
                 checkable.extend_from_slice(stall);
@@ -130,32 +130,32 @@ impl LeaseFailuresExplained {
         checkable
     }
 
-    fn verify(&self) -> Result<(), Finding> {
+    fn check_failure_count(&self) -> Result<(), Finding> {
         let updates = self.checkable_updates();
         let failed =
             updates.iter().filter(|update| update.visible_after_ns.is_none()).count() as u64;
-        let stalls = stalls(success_intervals(&updates).into_iter());
+        let stalls = merge_into_stalls(success_intervals(&updates).into_iter());
         let expected_failures = |interval: Time| -> u64 {
             stalls.iter().map(|(ns, count)| (ns / interval + 1).saturating_sub(*count)).sum()
         };
-        let min = expected_failures(self.interval_ns + self.interval_ns / 20);
-        let max = expected_failures(self.interval_ns);
+        let min = expected_failures(self.update_interval_ns + self.update_interval_ns / 20);
+        let max = expected_failures(self.update_interval_ns);
         if (min..=max).contains(&failed) {
             return Ok(());
         }
         let text = format!(
             "{failed} lease updates failed, but stalls account for {min} to {max} failures; \
              the longest stall took {} ms",
-            millis(stalls.iter().map(|stall| stall.0).max().unwrap_or_default())
+            show_millis(stalls.iter().map(|stall| stall.0).max().unwrap_or_default())
         );
-        Err(Finding::at(updates[0].host, text))
+        Err(Finding::on_host(updates[0].host, text))
     }
 }
 
 impl Check for LeaseFailuresExplained {
     hears!(GridEvent, RaftEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(GridEvent::LeaseAsked { took_ns, known_ns }) = fact.get() {
             self.record_update(fact.host, fact.at - took_ns, *took_ns, *known_ns);
         } else if let Some(GridEvent::LeaseFailed) = fact.get() {
@@ -164,15 +164,15 @@ impl Check for LeaseFailuresExplained {
                 .iter_mut()
                 .rfind(|update| update.host == fact.host)
                 .expect("the update was recorded")
-                .is_unknown = true;
-        } else if let Some(RaftEvent::Leader { group: META, .. }) = fact.get() {
+                .is_outcome_unknown = true;
+        } else if let Some(RaftEvent::Leader { group: META_GROUP_ID, .. }) = fact.get() {
             self.election_times.push(fact.at);
         }
         Ok(())
     }
 
-    fn conclude(&mut self, _: &View<'_>) -> Conclusion {
-        self.verify().map_or_else(Conclusion::Violated, |()| Conclusion::Holds)
+    fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
+        self.check_failure_count().map_or_else(Conclusion::Violated, |()| Conclusion::Holds)
     }
 }
 
@@ -182,16 +182,16 @@ mod tests {
 
     const MS: Time = 1_000_000;
 
-    fn new() -> LeaseFailuresExplained {
+    fn empty_check() -> LeaseFailuresExplained {
         LeaseFailuresExplained {
-            interval_ns: DEFAULT_INTERVAL_NS,
+            update_interval_ns: DEFAULT_UPDATE_INTERVAL_NS,
             ..LeaseFailuresExplained::default()
         }
     }
 
     /// Builds a check from updates given as (start in ms, duration in ms, whether it succeeded).
-    fn check(updates: &[(u64, u64, bool)]) -> LeaseFailuresExplained {
-        let mut check = new();
+    fn check_with_updates(updates: &[(u64, u64, bool)]) -> LeaseFailuresExplained {
+        let mut check = empty_check();
         for (at, took, succeeded) in updates {
             let took = took * MS;
             check.record_update(2, at * MS, took, succeeded.then_some(took));
@@ -202,42 +202,51 @@ mod tests {
     #[test]
     fn each_half_second_of_stall_causes_one_failure() {
         let stall = [(0, 1_200, true), (500, 700, false), (1_000, 200, false), (9_000, 20, true)];
-        assert!(check(&stall).verify().is_ok());
-        assert!(check(&stall[1..]).verify().is_err());
-        assert!(check(&[(0, 1_200, true), (500, 700, false)]).verify().is_err());
-        assert!(check(&[(0, 20, true), (500, 20, false)]).verify().is_err());
+        assert!(check_with_updates(&stall).check_failure_count().is_ok());
+        assert!(check_with_updates(&stall[1..]).check_failure_count().is_err());
+        assert!(
+            check_with_updates(&[(0, 1_200, true), (500, 700, false)])
+                .check_failure_count()
+                .is_err()
+        );
+        assert!(
+            check_with_updates(&[(0, 20, true), (500, 20, false)]).check_failure_count().is_err()
+        );
     }
 
     #[test]
     fn later_request_may_succeed_first() {
         let first = [(0, 1_200, true), (500, 900, false), (1_000, 5_200, false)];
         let then = [(5_000, 1_300, false), (5_500, 900, false), (6_000, 300, true)];
-        assert!(check(&[first, then].concat()).verify().is_ok());
+        assert!(check_with_updates(&[first, then].concat()).check_failure_count().is_ok());
         // This update fails before the successful one starts, so nothing explains it.
         let mut wrong = then;
         wrong[0].1 = 20;
-        assert!(check(&[first, wrong].concat()).verify().is_err());
+        assert!(check_with_updates(&[first, wrong].concat()).check_failure_count().is_err());
     }
 
     #[test]
     fn overlapping_updates_form_one_stall() {
         let done = [[500 * MS, 4_800 * MS], [4_000 * MS, 4_800 * MS]];
-        assert_eq!(stalls(done.into_iter()), [(4_300 * MS, 2)]);
+        assert_eq!(merge_into_stalls(done.into_iter()), [(4_300 * MS, 2)]);
     }
 
     #[test]
     fn only_stalls_with_uncertain_outcome_are_skipped() {
         // One unexplained failure, followed by a stall with the expected failure.
         let updates = [(1_000, 20, false), (5_000, 700, true), (5_500, 200, false)];
-        assert!(check(&updates).verify().is_err());
-        let mut unknown = check(&updates);
-        unknown.updates[0].is_unknown = true;
-        assert!(unknown.verify().is_ok() && unknown.checkable_updates().len() == 2);
-        let mut with_election = check(&updates);
+        assert!(check_with_updates(&updates).check_failure_count().is_err());
+        let mut unknown = check_with_updates(&updates);
+        unknown.updates[0].is_outcome_unknown = true;
+        assert!(unknown.check_failure_count().is_ok() && unknown.checkable_updates().len() == 2);
+        let mut with_election = check_with_updates(&updates);
         with_election.election_times.push(900 * MS);
-        assert!(with_election.verify().is_ok() && with_election.checkable_updates().len() == 2);
-        let mut wrong = check(&[(1_000, 20, false), (5_000, 20, false)]);
+        assert!(
+            with_election.check_failure_count().is_ok()
+                && with_election.checkable_updates().len() == 2
+        );
+        let mut wrong = check_with_updates(&[(1_000, 20, false), (5_000, 20, false)]);
         wrong.election_times.push(900 * MS);
-        assert!(wrong.verify().is_err());
+        assert!(wrong.check_failure_count().is_err());
     }
 }

@@ -5,66 +5,69 @@
 
 use std::collections::BTreeMap;
 
-use grid::stream::StreamEvent;
-use seed::check::{Check, Fact, Finding, View};
+use grid::stream::LoadClientEvent;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
-use seed::evidence::{Evidence, MistakeKind};
+use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "the table contains all rows of acknowledged batches, and no rows that were never sent",
-    without_argument::<RowsReadable>,
+    make_without_argument::<RowsReadable>,
 );
 
 #[derive(Default)]
 struct RowsReadable {
-    loaded: bool,
-    partitions: BTreeMap<u32, Rows>,
+    is_load_complete: bool,
+    partitions: BTreeMap<u32, PartitionRowCounts>,
     /// Whether a fault was injected.
-    faulted: bool,
+    had_fault: bool,
 }
 
 /// Row counts of one partition.
 #[derive(Default)]
-struct Rows {
+struct PartitionRowCounts {
     acked: u64,
     /// Acknowledged before the last attempt to read the partition.
-    tried: u64,
+    read_back_attempted: u64,
     /// Acknowledged before the last successful read.
-    compared: u64,
+    read_back: u64,
 }
 
 impl RowsReadable {
-    fn tally(&mut self, event: &StreamEvent) {
+    fn update_row_counts(&mut self, event: &LoadClientEvent) {
         match event {
-            StreamEvent::Over { partition, rows, done: true, .. } => {
+            LoadClientEvent::Over { partition, rows, done: true, .. } => {
                 self.partitions.entry(*partition).or_default().acked += rows;
             }
-            StreamEvent::Compared { partition, .. } => {
+            LoadClientEvent::Compared { partition, .. } => {
                 let rows = self.partitions.entry(*partition).or_default();
-                rows.tried = rows.acked;
-                rows.compared = rows.acked;
+                rows.read_back_attempted = rows.acked;
+                rows.read_back = rows.acked;
             }
-            StreamEvent::Unread { partition } => {
+            LoadClientEvent::Unread { partition } => {
                 let rows = self.partitions.entry(*partition).or_default();
-                rows.tried = rows.acked;
+                rows.read_back_attempted = rows.acked;
             }
             _ => {}
         }
     }
 
-    fn report(&self) -> Evidence {
-        let sum = |of: fn(&Rows) -> u64| self.partitions.values().map(of).sum::<u64>();
+    fn build_evidence(&self) -> CheckEvidence {
+        let sum =
+            |of: fn(&PartitionRowCounts) -> u64| self.partitions.values().map(of).sum::<u64>();
         let acked = sum(|rows| rows.acked);
-        let compared = sum(|rows| rows.compared);
-        let evidence =
-            Evidence::default().count(acked, "rows acknowledged").count(compared, "rows read back");
-        let untried = acked - sum(|rows| rows.tried);
+        let compared = sum(|rows| rows.read_back);
+        let evidence = CheckEvidence::default()
+            .with_count(acked, "rows acknowledged")
+            .with_count(compared, "rows read back");
+        let untried = acked - sum(|rows| rows.read_back_attempted);
         if untried == 0 && acked > 0 && compared == 0 {
-            return evidence
-                .gap(format!("none of the {acked} acknowledged rows could be read back"));
+            return evidence.with_vacuity_reason(format!(
+                "none of the {acked} acknowledged rows could be read back"
+            ));
         }
         if untried == 0 {
             return evidence;
@@ -74,28 +77,33 @@ impl RowsReadable {
              `duration` or lower `rows`"
         );
         // Faults may slow down a single seed, which must not fail a whole sweep.
-        if self.faulted {
-            evidence.gap(text)
+        if self.had_fault {
+            evidence.with_vacuity_reason(text)
         } else {
-            evidence.mistake(MistakeKind::NoReadBack, text)
+            evidence.with_test_mistake(TestMistakeKind::NoReadBack, text)
         }
     }
 
-    fn record(&mut self, host: usize, event: &StreamEvent) -> Result<(), Finding> {
-        self.tally(event);
+    fn check_event(&mut self, host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
+        self.update_row_counts(event);
         match event {
-            StreamEvent::Loaded { .. } => self.loaded = true,
-            StreamEvent::Unread { partition } if self.loaded => {
-                return Err(Finding::at(host, format!("partition {partition} cannot be read")));
+            LoadClientEvent::Loaded { .. } => self.is_load_complete = true,
+            LoadClientEvent::Unread { partition } if self.is_load_complete => {
+                return Err(Finding::on_host(
+                    host,
+                    format!("partition {partition} cannot be read"),
+                ));
             }
             _ => {}
         }
-        verify(host, event)
+        check_compared_rows(host, event)
     }
 }
 
-fn verify(host: usize, event: &StreamEvent) -> Result<(), Finding> {
-    let StreamEvent::Compared { partition, rows, missing, strange } = event else { return Ok(()) };
+fn check_compared_rows(host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
+    let LoadClientEvent::Compared { partition, rows, missing, strange } = event else {
+        return Ok(());
+    };
     if missing + strange == 0 {
         return Ok(());
     }
@@ -103,19 +111,19 @@ fn verify(host: usize, event: &StreamEvent) -> Result<(), Finding> {
         "partition {partition} has {rows} rows; {missing} that were acknowledged are missing, {strange} \
          were never sent"
     );
-    Err(Finding::at(host, text))
+    Err(Finding::on_host(host, text))
 }
 
 impl Check for RowsReadable {
-    hears!(KernelEvent, StreamEvent);
+    hears!(KernelEvent, LoadClientEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        self.faulted |= matches!(fact.get(), Some(KernelEvent::Fault { .. }));
-        fact.get().map_or(Ok(()), |event| self.record(fact.host, event))
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.had_fault |= matches!(fact.get(), Some(KernelEvent::Fault { .. }));
+        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        self.report()
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        self.build_evidence()
     }
 }
 
@@ -125,27 +133,53 @@ mod tests {
 
     #[test]
     fn missing_and_unexpected_rows_fail() {
-        let compared =
-            |missing, strange| StreamEvent::Compared { partition: 1, rows: 9, missing, strange };
-        verify(5, &compared(0, 0)).unwrap();
-        assert!(verify(5, &compared(1, 0)).is_err() && verify(5, &compared(0, 1)).is_err());
+        let compared = |missing, strange| LoadClientEvent::Compared {
+            partition: 1,
+            rows: 9,
+            missing,
+            strange,
+        };
+        check_compared_rows(5, &compared(0, 0)).unwrap();
+        assert!(
+            check_compared_rows(5, &compared(1, 0)).is_err()
+                && check_compared_rows(5, &compared(0, 1)).is_err()
+        );
         let mut check = RowsReadable::default();
-        check.record(5, &StreamEvent::Unread { partition: 1 }).unwrap();
-        check.record(5, &StreamEvent::Loaded { rows: 9 }).unwrap();
-        assert!(check.record(5, &StreamEvent::Unread { partition: 1 }).is_err());
+        check.check_event(5, &LoadClientEvent::Unread { partition: 1 }).unwrap();
+        check.check_event(5, &LoadClientEvent::Loaded { rows: 9 }).unwrap();
+        assert!(check.check_event(5, &LoadClientEvent::Unread { partition: 1 }).is_err());
     }
 
     #[test]
     fn rows_that_are_not_read_back_make_the_run_vacuous() {
         let mut check = RowsReadable::default();
-        check.tally(&StreamEvent::Over { partition: 1, rows: 9, done: true, attempts: 1 });
-        assert_eq!(check.report().mistake.map(|m| m.kind), Some(MistakeKind::NoReadBack));
-        check.faulted = true;
-        assert_eq!((check.report().mistake, check.report().gaps.len()), (None, 1));
-        check.tally(&StreamEvent::Unread { partition: 1 });
-        assert!(check.report().gaps[0].starts_with("none of the 9"));
-        check.tally(&StreamEvent::Compared { partition: 1, rows: 9, missing: 0, strange: 0 });
-        assert!(check.report().gaps.is_empty());
-        assert_eq!(check.report().counts.iter().map(|c| c.count).collect::<Vec<_>>(), [9, 9]);
+        check.update_row_counts(&LoadClientEvent::Over {
+            partition: 1,
+            rows: 9,
+            done: true,
+            attempts: 1,
+        });
+        assert_eq!(
+            check.build_evidence().test_mistake.map(|m| m.kind),
+            Some(TestMistakeKind::NoReadBack)
+        );
+        check.had_fault = true;
+        assert_eq!(
+            (check.build_evidence().test_mistake, check.build_evidence().vacuity_reasons.len()),
+            (None, 1)
+        );
+        check.update_row_counts(&LoadClientEvent::Unread { partition: 1 });
+        assert!(check.build_evidence().vacuity_reasons[0].starts_with("none of the 9"));
+        check.update_row_counts(&LoadClientEvent::Compared {
+            partition: 1,
+            rows: 9,
+            missing: 0,
+            strange: 0,
+        });
+        assert!(check.build_evidence().vacuity_reasons.is_empty());
+        assert_eq!(
+            check.build_evidence().checked_counts.iter().map(|c| c.count).collect::<Vec<_>>(),
+            [9, 9]
+        );
     }
 }

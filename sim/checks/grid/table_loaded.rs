@@ -5,86 +5,94 @@
 use std::collections::BTreeSet;
 
 use grid::event::GridEvent;
-use grid::stream::StreamEvent;
+use grid::stream::LoadClientEvent;
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, LivenessStatus, View};
+use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{eventually, without_argument};
+use crate::common::entry::{eventually_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = eventually(
+pub const DEFINITION: CheckDefinition = eventually_check(
     "a streaming client eventually loads all its rows into the table",
-    without_argument::<TableLoaded>,
+    make_without_argument::<TableLoaded>,
 );
 
 #[derive(Default)]
 struct TableLoaded {
-    loaded: bool,
+    is_load_complete: bool,
     acked_rows: u64,
-    gave_up: bool,
+    client_gave_up: bool,
     /// Hosts whose disk is full.
-    full_disks: BTreeSet<usize>,
+    hosts_with_full_disk: BTreeSet<usize>,
     /// Partitions whose last read failed.
-    unreadable: BTreeSet<u32>,
+    unreadable_partitions: BTreeSet<u32>,
 }
 
 impl TableLoaded {
-    fn record(&mut self, event: &StreamEvent) {
+    fn record(&mut self, event: &LoadClientEvent) {
         match event {
-            StreamEvent::Over { rows, done: true, .. } => self.acked_rows += rows,
-            StreamEvent::GaveUp { .. } => self.gave_up = true,
-            StreamEvent::Loaded { .. } => self.loaded = true,
-            StreamEvent::Unread { partition } => drop(self.unreadable.insert(*partition)),
-            StreamEvent::Compared { partition, .. } => drop(self.unreadable.remove(partition)),
+            LoadClientEvent::Over { rows, done: true, .. } => self.acked_rows += rows,
+            LoadClientEvent::GaveUp { .. } => self.client_gave_up = true,
+            LoadClientEvent::Loaded { .. } => self.is_load_complete = true,
+            LoadClientEvent::Unread { partition } => {
+                self.unreadable_partitions.insert(*partition);
+            }
+            LoadClientEvent::Compared { partition, .. } => {
+                self.unreadable_partitions.remove(partition);
+            }
             _ => {}
         }
     }
 
-    fn unmet(&self) -> Option<String> {
-        if self.loaded {
+    fn describe_incomplete_load(&self) -> Option<String> {
+        if self.is_load_complete {
             return None;
         }
-        let why = if self.gave_up { ", and its client gave up" } else { "" };
+        let why = if self.client_gave_up { ", and its client gave up" } else { "" };
         let mut text = format!(
             "the table was not loaded completely: {} rows were acknowledged{why}",
             self.acked_rows
         );
-        if !self.full_disks.is_empty() {
-            let names: Vec<String> = self.full_disks.iter().map(|host| node_name(*host)).collect();
+        if !self.hosts_with_full_disk.is_empty() {
+            let names: Vec<String> =
+                self.hosts_with_full_disk.iter().map(|host| node_name(*host)).collect();
             text.push_str(&format!("; disk full on {}", names.join(", ")));
         }
-        if !self.unreadable.is_empty() {
-            text.push_str(&format!("; unreadable partitions: {}", self.unreadable.len()));
+        if !self.unreadable_partitions.is_empty() {
+            text.push_str(&format!(
+                "; unreadable partitions: {}",
+                self.unreadable_partitions.len()
+            ));
         }
         Some(text)
     }
 }
 
 impl Check for TableLoaded {
-    hears!(StreamEvent, GridEvent, RaftEvent);
+    hears!(LoadClientEvent, GridEvent, RaftEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
             self.record(event);
         } else if let Some(GridEvent::PagesWait) = fact.get() {
-            self.full_disks.insert(fact.host);
+            self.hosts_with_full_disk.insert(fact.host);
         } else if let Some(GridEvent::PagesRoom) = fact.get() {
-            self.full_disks.remove(&fact.host);
+            self.hosts_with_full_disk.remove(&fact.host);
         } else if let Some(RaftEvent::DiskFull { .. }) = fact.get() {
-            self.full_disks.insert(fact.host);
+            self.hosts_with_full_disk.insert(fact.host);
         } else if let Some(RaftEvent::DiskRoom { .. }) = fact.get() {
-            self.full_disks.remove(&fact.host);
+            self.hosts_with_full_disk.remove(&fact.host);
         }
         Ok(())
     }
 
-    fn standing(&self, _: &View<'_>) -> LivenessStatus {
-        self.unmet().map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
+    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
+        self.describe_incomplete_load().map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
     }
 
     /// The load is already over, so this check does not affect whether the cluster has recovered.
-    fn is_back(&self, _: &View<'_>) -> Option<bool> {
+    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
         Some(true)
     }
 }
@@ -96,15 +104,15 @@ mod tests {
     #[test]
     fn violation_gives_progress_and_cause() {
         let mut check = TableLoaded::default();
-        check.record(&StreamEvent::Over { partition: 1, rows: 500, done: true, attempts: 1 });
-        check.record(&StreamEvent::Over { partition: 1, rows: 500, done: false, attempts: 9 });
-        check.record(&StreamEvent::GaveUp { rows: 500, of: 1_000 });
-        check.full_disks.insert(2);
-        check.record(&StreamEvent::Unread { partition: 1 });
-        let text = check.unmet().expect("the table is not loaded");
+        check.record(&LoadClientEvent::Over { partition: 1, rows: 500, done: true, attempts: 1 });
+        check.record(&LoadClientEvent::Over { partition: 1, rows: 500, done: false, attempts: 9 });
+        check.record(&LoadClientEvent::GaveUp { rows: 500, of: 1_000 });
+        check.hosts_with_full_disk.insert(2);
+        check.record(&LoadClientEvent::Unread { partition: 1 });
+        let text = check.describe_incomplete_load().expect("the table is not loaded");
         assert!(text.contains("500 rows were acknowledged, and its client gave up"), "{text}");
         assert!(text.ends_with("disk full on n3; unreadable partitions: 1"), "{text}");
-        check.record(&StreamEvent::Loaded { rows: 1_000 });
-        assert_eq!(check.unmet(), None);
+        check.record(&LoadClientEvent::Loaded { rows: 1_000 });
+        assert_eq!(check.describe_incomplete_load(), None);
     }
 }

@@ -6,40 +6,40 @@
 use std::collections::BTreeSet;
 
 use grid::event::GridEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a node warns at most once per boot that a single-replica group is unavailable",
-    without_argument::<UnavailableOnce>,
+    make_without_argument::<UnavailableWarnedOnce>,
 );
 
 #[derive(Default)]
-struct UnavailableOnce {
-    warned: BTreeSet<(usize, u32, u32)>,
+struct UnavailableWarnedOnce {
+    seen_warnings: BTreeSet<(usize, u32, u32)>,
 }
 
-impl UnavailableOnce {
+impl UnavailableWarnedOnce {
     fn on_warning(&mut self, host: usize, boot: u32, group: u32) -> Result<(), Finding> {
-        match self.warned.insert((host, boot, group)) {
+        match self.seen_warnings.insert((host, boot, group)) {
             true => Ok(()),
             false => {
                 let name = node_name(host);
                 let text =
                     format!("{name} warned again that all peers of group {group} are unavailable");
-                Err(Finding::at(host, text))
+                Err(Finding::on_host(host, text))
             }
         }
     }
 }
 
-impl Check for UnavailableOnce {
+impl Check for UnavailableWarnedOnce {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(GridEvent::PeersUnavailable { group }) => {
                 self.on_warning(fact.host, fact.boot, *group)
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn one_warning_per_node_group_and_boot() {
-        let mut check = UnavailableOnce::default();
+        let mut check = UnavailableWarnedOnce::default();
         check.on_warning(0, 1, 5).unwrap();
         check.on_warning(0, 1, 6).unwrap();
         check.on_warning(1, 1, 5).unwrap();

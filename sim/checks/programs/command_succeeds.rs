@@ -8,32 +8,32 @@
 use std::collections::BTreeMap;
 
 use programs::ProgramEvent;
-use seed::check::{Check, Conclusion, Fact, Finding, View};
-use seed::event::{ClientEvent, KernelEvent, OpEnd};
+use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a client's command exits with 0 after all faults are healed and all nodes have restarted",
-    without_argument::<CommandSucceeds>,
+    make_without_argument::<CommandSucceeds>,
 );
 
 #[derive(Default)]
 struct CommandSucceeds {
     is_reading_back: bool,
     /// The command that each client's host runs after the final fault.
-    commands: BTreeMap<usize, String>,
+    read_back_commands: BTreeMap<usize, String>,
     /// Why each host's command last failed.
-    reasons: BTreeMap<usize, String>,
-    failure: Option<Finding>,
+    failure_reasons: BTreeMap<usize, String>,
+    first_failure: Option<Finding>,
 }
 
 impl Check for CommandSucceeds {
     hears!(KernelEvent, ClientEvent, ProgramEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         self.is_reading_back |= starts_phase(fact, "read_back_begins");
         if !self.is_reading_back {
             return Ok(());
@@ -46,28 +46,30 @@ impl Check for CommandSucceeds {
             Some(ProgramEvent::Stuck { why }) => Some(format!("because {why}")),
             _ => None,
         };
-        self.reasons.extend(reason.map(|reason| (fact.host, reason)));
+        self.failure_reasons.extend(reason.map(|reason| (fact.host, reason)));
         match fact.get() {
             Some(ClientEvent::Invoked { kind: "run", key, .. }) => {
-                self.commands.insert(fact.host, key.clone());
+                self.read_back_commands.insert(fact.host, key.clone());
             }
-            Some(ClientEvent::Returned { end: OpEnd::Fail, .. }) if self.failure.is_none() => {
-                let Some(command) = self.commands.get(&fact.host) else { return Ok(()) };
-                let reason = self.reasons.get(&fact.host).map_or("", String::as_str);
-                let host = view.name(fact.host);
+            Some(ClientEvent::Returned { end: OpOutcome::Fail, .. })
+                if self.first_failure.is_none() =>
+            {
+                let Some(command) = self.read_back_commands.get(&fact.host) else { return Ok(()) };
+                let reason = self.failure_reasons.get(&fact.host).map_or("", String::as_str);
+                let host = view.host_name(fact.host);
                 let text = format!(
                     "a client failed after all faults were healed; `{command}` fails on {host} \
                      {reason}"
                 );
-                self.failure = Some(Finding::at(fact.host, text));
+                self.first_failure = Some(Finding::on_host(fact.host, text));
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn conclude(&mut self, _: &View<'_>) -> Conclusion {
-        self.failure.take().map_or(Conclusion::Holds, Conclusion::Violated)
+    fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
+        self.first_failure.take().map_or(Conclusion::Holds, Conclusion::Violated)
     }
 
     fn reads_back(&self) -> bool {

@@ -6,152 +6,161 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use judge::recorded::Kind;
+use judge::recorded::JepsenEventType;
 use programs::{HistoryEvent, ProgramEvent, Request};
 use seed::Time;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::{Evidence, MistakeKind};
+use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 use crate::generic::client::history::ClientHistory;
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "has no metrics; detects client output that cannot be checked, and setups in which no client \
      succeeds",
-    without_argument::<TestSetup>,
+    make_without_argument::<SetupMistakeDetector>,
 );
 
 /// Limits on quoted output: the last lines of a server and of a client, and the characters per
 /// line.
-const SERVER_LINES: usize = 20;
-const CLIENT_LINES: usize = 5;
-const LINE_CHARS_MAX: usize = 300;
+const QUOTED_SERVER_LINES_MAX: usize = 20;
+const QUOTED_CLIENT_LINES_MAX: usize = 5;
+const QUOTED_LINE_CHARS_MAX: usize = 300;
 
 /// The number of attempts and successes for one kind of operation or command.
 #[derive(Clone, Copy, Default)]
-struct Attempts {
-    made: u64,
+struct AttemptCounts {
+    total: u64,
     succeeded: u64,
 }
 
-impl Attempts {
+impl AttemptCounts {
     fn failed(self) -> u64 {
-        self.made - self.succeeded
+        self.total - self.succeeded
     }
 }
 
 /// One host's output, listening addresses and failure.
 #[derive(Default)]
-struct HostOutput {
+struct HostDiagnostics {
     last_lines: VecDeque<String>,
     /// The addresses that the host listens on, and whether each is a loopback address.
-    listens: BTreeSet<(String, bool)>,
+    listen_addresses: BTreeSet<(String, bool)>,
     /// How the host's program last exited, or why its requests failed.
-    problem: Option<String>,
+    exit_or_failure: Option<String>,
 }
 
 #[derive(Default)]
-struct TestSetup {
-    hosts: BTreeMap<usize, HostOutput>,
+struct SetupMistakeDetector {
+    hosts: BTreeMap<usize, HostDiagnostics>,
     /// The hosts of the clients that report a history, and whether each is reading back.
-    clients: BTreeMap<usize, bool>,
-    writes: Attempts,
-    reads: Attempts,
-    final_operations: u64,
+    is_reading_back_by_client: BTreeMap<usize, bool>,
+    writes: AttemptCounts,
+    reads: AttemptCounts,
+    read_back_op_count: u64,
     /// Commands that exited: during the load, and after the final fault.
-    load_commands: Attempts,
-    final_commands: Attempts,
+    load_commands: AttemptCounts,
+    read_back_commands: AttemptCounts,
     /// Whether the run has something that this check cannot assess: clients that are not programs,
     /// or a failed node that is not a program.
     is_out_of_scope: bool,
     /// The clients with at least one successful operation in their current run.
-    served_clients: BTreeSet<usize>,
+    clients_with_success: BTreeSet<usize>,
     /// Describes a client run that had a successful operation but still failed, before any fault
     /// had an effect.
     failure_without_fault: Option<String>,
-    rejected: Option<String>,
+    rejected_line_message: Option<String>,
     /// The history and the faults, if the run has an observer.
     history: ClientHistory,
-    faults: Vec<(Time, String)>,
+    fault_edn_lines: Vec<(Time, String)>,
 }
 
-impl TestSetup {
+impl SetupMistakeDetector {
     fn on_program_event(&mut self, host: usize, event: &ProgramEvent) {
         let output = self.hosts.entry(host).or_default();
         match event {
             ProgramEvent::Printed { text } => {
-                if output.last_lines.len() == SERVER_LINES {
+                if output.last_lines.len() == QUOTED_SERVER_LINES_MAX {
                     output.last_lines.pop_front();
                 }
-                output.last_lines.push_back(text.chars().take(LINE_CHARS_MAX).collect());
+                output.last_lines.push_back(text.chars().take(QUOTED_LINE_CHARS_MAX).collect());
             }
             ProgramEvent::Listens { address, only_here } => {
-                output.listens.insert((address.clone(), *only_here));
+                output.listen_addresses.insert((address.clone(), *only_here));
             }
-            ProgramEvent::Ended { code } => output.problem = Some(format!("exited with {code}")),
-            ProgramEvent::Stuck { why } => output.problem = Some(format!("cannot run: {why}")),
+            ProgramEvent::Ended { code } => {
+                output.exit_or_failure = Some(format!("exited with {code}"))
+            }
+            ProgramEvent::Stuck { why } => {
+                output.exit_or_failure = Some(format!("cannot run: {why}"))
+            }
             ProgramEvent::Unserved { why } => {
-                output.problem.get_or_insert_with(|| format!("failed: {why}"));
+                output.exit_or_failure.get_or_insert_with(|| format!("failed: {why}"));
             }
             _ => {}
         }
     }
 
-    fn on_kernel_event(&mut self, fact: &Fact<'_>, event: &KernelEvent, view: &View<'_>) {
+    fn on_kernel_event(
+        &mut self,
+        fact: &ObservedEvent<'_>,
+        event: &KernelEvent,
+        view: &CheckView<'_>,
+    ) {
         let has_known_problem =
-            self.hosts.get(&fact.host).is_some_and(|host| host.problem.is_some());
+            self.hosts.get(&fact.host).is_some_and(|host| host.exit_or_failure.is_some());
         match event {
             KernelEvent::Panicked { .. } => self.is_out_of_scope = true,
             KernelEvent::Exited { error: Some(_) } => self.is_out_of_scope |= !has_known_problem,
             KernelEvent::Exited { error: None } => {
-                self.hosts.entry(fact.host).or_default().problem =
+                self.hosts.entry(fact.host).or_default().exit_or_failure =
                     Some("exited with 0".to_string());
             }
-            KernelEvent::Fault { kind, text } if view.observed() => {
+            KernelEvent::Fault { kind, text } if view.has_observer() => {
                 let text = judge::Datum::Text(text.clone());
                 let at = fact.at;
                 let line = format!(
                     "{{:time {at}, :type :info, :process :nemesis, :f :{kind}, :value {text}}}"
                 );
-                self.faults.push((at, line));
+                self.fault_edn_lines.push((at, line));
             }
             _ => {}
         }
     }
 
-    fn on_history_event(&mut self, host: usize, event: &HistoryEvent, view: &View<'_>) {
-        let is_final = self.clients.get(&host).copied().unwrap_or_default();
-        let mut count = |request: &Request, is_new: bool, kind: Kind| {
-            self.final_operations += u64::from(is_final && is_new);
+    fn on_history_event(&mut self, host: usize, event: &HistoryEvent, view: &CheckView<'_>) {
+        let is_final = self.is_reading_back_by_client.get(&host).copied().unwrap_or_default();
+        let mut count = |request: &Request, is_new: bool, kind: JepsenEventType| {
+            self.read_back_op_count += u64::from(is_final && is_new);
             if !is_final {
                 let attempts = if request.is_read() { &mut self.reads } else { &mut self.writes };
-                attempts.made += u64::from(is_new);
-                attempts.succeeded += u64::from(kind == Kind::Ok);
-                self.served_clients.extend((kind == Kind::Ok).then_some(host));
+                attempts.total += u64::from(is_new);
+                attempts.succeeded += u64::from(kind == JepsenEventType::Ok);
+                self.clients_with_success.extend((kind == JepsenEventType::Ok).then_some(host));
             }
         };
         match event {
-            HistoryEvent::Invoked { request, .. } => count(request, true, Kind::Invoke),
+            HistoryEvent::Invoked { request, .. } => count(request, true, JepsenEventType::Invoke),
             HistoryEvent::Completed { request, kind, .. } => count(request, false, *kind),
             HistoryEvent::Reported { request, kind, .. } => count(request, true, *kind),
             HistoryEvent::RunStarted { is_final } => {
-                self.clients.insert(host, *is_final);
-                self.served_clients.remove(&host);
+                self.is_reading_back_by_client.insert(host, *is_final);
+                self.clients_with_success.remove(&host);
             }
             HistoryEvent::RunExited { code } => {
                 let commands =
-                    if is_final { &mut self.final_commands } else { &mut self.load_commands };
-                commands.made += 1;
+                    if is_final { &mut self.read_back_commands } else { &mut self.load_commands };
+                commands.total += 1;
                 commands.succeeded += u64::from(*code == 0);
                 if *code != 0
                     && !is_final
-                    && self.served_clients.contains(&host)
+                    && self.clients_with_success.contains(&host)
                     && !view.faults_had_effect()
                 {
                     let last = self.hosts.get(&host).and_then(|output| output.last_lines.back());
-                    let name = view.name(host);
+                    let name = view.host_name(host);
                     let quote = last.map_or(String::new(), |line| format!("\n{name} | {line}"));
                     self.failure_without_fault.get_or_insert(format!(
                         "{name} exited with {code} without any fault{quote}"
@@ -159,150 +168,160 @@ impl TestSetup {
                 }
             }
             HistoryEvent::Rejected { line, why } => {
-                let host = view.name(host);
+                let host = view.host_name(host);
                 let text =
                     || format!("{host} printed a line that cannot be checked: {why}\n{line}");
-                self.rejected.get_or_insert_with(text);
+                self.rejected_line_message.get_or_insert_with(text);
             }
             _ => {}
         }
     }
 
-    fn operations(&self) -> u64 {
-        self.writes.made + self.reads.made + self.final_operations
+    fn operation_count(&self) -> u64 {
+        self.writes.total + self.reads.total + self.read_back_op_count
     }
 
     /// Whether clients tried and none succeeded, or a server exited before any client started.
-    fn has_no_success(&self, view: &View<'_>) -> bool {
+    fn has_no_success(&self, view: &CheckView<'_>) -> bool {
         if self.is_out_of_scope {
             return false;
         }
-        if self.clients.is_empty() {
-            return self.servers(view).any(|(_, host)| host.problem.is_some());
+        if self.is_reading_back_by_client.is_empty() {
+            return self.servers(view).any(|(_, host)| host.exit_or_failure.is_some());
         }
         // A server that serves reads but rejects all writes has not been tested either.
-        let decisive = [self.writes, self.reads].into_iter().find(|attempts| attempts.made > 0);
-        let has_ended = view.instants().load_ended.is_some();
+        let decisive = [self.writes, self.reads].into_iter().find(|attempts| attempts.total > 0);
+        let has_ended = view.phase_times().load_ended.is_some();
         match decisive {
             Some(attempts) => attempts.succeeded == 0,
             None if self.load_commands.succeeded > 0 => false,
-            None if self.operations() == 0 && self.final_commands.succeeded > 0 => false,
-            None => self.load_commands.made > 0 || has_ended,
+            None if self.operation_count() == 0 && self.read_back_commands.succeeded > 0 => false,
+            None => self.load_commands.total > 0 || has_ended,
         }
     }
 
-    fn servers(&self, view: &View<'_>) -> impl Iterator<Item = (usize, &HostOutput)> {
-        self.hosts.range(..view.nodes()).map(|(index, host)| (*index, host))
+    fn servers(&self, view: &CheckView<'_>) -> impl Iterator<Item = (usize, &HostDiagnostics)> {
+        self.hosts.range(..view.node_count()).map(|(index, host)| (*index, host))
     }
 
     /// Returns the likely cause, followed by the last output lines of a server and of a client.
-    fn diagnosis(&self, view: &View<'_>) -> String {
-        let exited = self.servers(view).find(|(_, host)| host.problem.is_some());
+    fn describe_likely_cause(&self, view: &CheckView<'_>) -> String {
+        let exited = self.servers(view).find(|(_, host)| host.exit_or_failure.is_some());
         let server = exited.or_else(|| self.servers(view).next());
-        let clients = || self.hosts.range(view.nodes()..).map(|(index, host)| (*index, host));
+        let clients = || self.hosts.range(view.node_count()..).map(|(index, host)| (*index, host));
         let client =
-            clients().find(|(_, host)| host.problem.is_some()).or_else(|| clients().next());
-        let describe_problem = |(index, host): (usize, &HostOutput)| {
-            Some(format!("{} {}", view.name(index), host.problem.as_ref()?))
+            clients().find(|(_, host)| host.exit_or_failure.is_some()).or_else(|| clients().next());
+        let describe_problem = |(index, host): (usize, &HostDiagnostics)| {
+            Some(format!("{} {}", view.host_name(index), host.exit_or_failure.as_ref()?))
         };
         let mut causes: Vec<String> = exited.and_then(describe_problem).into_iter().collect();
         if exited.is_none() {
             let attempts = format!(
                 "{} attempted, none succeeded",
-                host::human::counted(self.writes.made + self.reads.made, "operations")
+                host::human::format_count(self.writes.total + self.reads.total, "operations")
             );
             let otherwise =
-                if self.operations() > 0 { &attempts } else { "no client command finished" };
+                if self.operation_count() > 0 { &attempts } else { "no client command finished" };
             causes.push(client.and_then(describe_problem).unwrap_or_else(|| otherwise.to_string()));
-            causes.extend(server.map(|(index, host)| describe_listeners(view.name(index), host)));
+            causes.extend(
+                server.map(|(index, host)| describe_listeners(view.host_name(index), host)),
+            );
         }
         let mut text = format!("no client succeeded, even without faults: {}", causes.join("; "));
-        let quoted =
-            [server.map(|host| (host, SERVER_LINES)), client.map(|host| (host, CLIENT_LINES))];
+        let quoted = [
+            server.map(|host| (host, QUOTED_SERVER_LINES_MAX)),
+            client.map(|host| (host, QUOTED_CLIENT_LINES_MAX)),
+        ];
         for ((index, host), limit) in quoted.into_iter().flatten() {
             let lines = host.last_lines.iter().skip(host.last_lines.len().saturating_sub(limit));
-            lines.for_each(|line| text.push_str(&format!("\n{} | {line}", view.name(index))));
+            lines.for_each(|line| text.push_str(&format!("\n{} | {line}", view.host_name(index))));
         }
         text
     }
 
-    fn edn(&self) -> Option<String> {
-        let mut lines = self.history.edn();
+    fn history_as_edn(&self) -> Option<String> {
+        let mut lines = self.history.to_edn_lines();
         if lines.is_empty() {
             return None;
         }
-        lines.extend(self.faults.iter().cloned());
+        lines.extend(self.fault_edn_lines.iter().cloned());
         lines.sort_by_key(|(at, _)| *at);
         Some(lines.into_iter().map(|(_, line)| line + "\n").collect())
     }
 }
 
 /// Describes the addresses that a server listens on.
-fn describe_listeners(name: &str, host: &HostOutput) -> String {
+fn describe_listeners(name: &str, host: &HostDiagnostics) -> String {
     let address = |(address, is_loopback): &(String, bool)| {
         let note = if *is_loopback { " (loopback, which other hosts cannot reach)" } else { "" };
         format!("{address}{note}")
     };
-    if host.listens.is_empty() {
+    if host.listen_addresses.is_empty() {
         return format!(
             "{name} is not listening on any port (if it is slow to start, raise `boot` or the \
              duration)"
         );
     }
-    format!("{name} listens on {}", host.listens.iter().map(address).collect::<Vec<_>>().join(", "))
+    format!(
+        "{name} listens on {}",
+        host.listen_addresses.iter().map(address).collect::<Vec<_>>().join(", ")
+    )
 }
 
-impl Check for TestSetup {
+impl Check for SetupMistakeDetector {
     hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent);
 
     fn observes_whole_run(&self) -> bool {
         true
     }
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if fact.get::<ClientEvent>().is_some() {
-            self.is_out_of_scope |= !self.clients.contains_key(&fact.host);
+            self.is_out_of_scope |= !self.is_reading_back_by_client.contains_key(&fact.host);
         } else if let Some(event) = fact.get() {
             self.on_kernel_event(fact, event, view);
         } else if let Some(event) = fact.get() {
             self.on_program_event(fact.host, event);
         } else if let Some(event) = fact.get() {
             self.on_history_event(fact.host, event, view);
-            if view.observed() {
+            if view.has_observer() {
                 self.history.record(fact.host, fact.at, event);
             }
         }
         Ok(())
     }
 
-    fn evidence(&self, view: &View<'_>) -> Evidence {
-        let mut evidence = Evidence::default();
-        evidence.history = self.edn();
-        if let Some(text) = &self.rejected {
-            return evidence.mistake(MistakeKind::ClientOutput, text);
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let mut evidence = CheckEvidence::default();
+        evidence.history_edn = self.history_as_edn();
+        if let Some(text) = &self.rejected_line_message {
+            return evidence.with_test_mistake(TestMistakeKind::ClientOutput, text);
         }
         if self.has_no_success(view) {
-            return evidence.mistake(MistakeKind::Setup, self.diagnosis(view));
+            return evidence
+                .with_test_mistake(TestMistakeKind::Setup, self.describe_likely_cause(view));
         }
-        if self.clients.is_empty() {
+        if self.is_reading_back_by_client.is_empty() {
             return evidence;
         }
         if let Some(text) =
             self.failure_without_fault.as_ref().filter(|_| self.load_commands.succeeded == 0)
         {
-            return evidence.gap(format!("every client run in the load phase failed; {text}"));
+            return evidence
+                .with_vacuity_reason(format!("every client run in the load phase failed; {text}"));
         }
-        if self.operations() > 0 {
+        if self.operation_count() > 0 {
             let failures = [
                 (self.writes.failed() + self.reads.failed(), "operations failed or timed out"),
                 (self.load_commands.failed(), "client runs failed"),
             ];
             let failures = failures.into_iter().filter(|(count, _)| *count > 0);
-            return failures.fold(evidence, |evidence, (count, what)| evidence.count(count, what));
+            return failures
+                .fold(evidence, |evidence, (count, what)| evidence.with_count(count, what));
         }
-        let commands = self.load_commands.succeeded + self.final_commands.succeeded;
+        let commands = self.load_commands.succeeded + self.read_back_commands.succeeded;
         evidence
-            .count(0, "operations printed by the clients")
-            .count(commands, "commands exited with 0")
+            .with_count(0, "operations printed by the clients")
+            .with_count(commands, "commands exited with 0")
     }
 }

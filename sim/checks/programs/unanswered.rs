@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 
 use programs::ProgramEvent;
-use seed::check::{Check, Conclusion, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Conclusion, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "counts the unsupported syscalls that programs make; a run with one cannot pass",
-    without_argument::<UnsupportedSyscalls>,
+    make_without_argument::<UnsupportedSyscalls>,
 );
 
 #[derive(Default)]
@@ -27,14 +27,14 @@ impl Check for UnsupportedSyscalls {
         true
     }
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(ProgramEvent::Unanswered { call, program }) = fact.get() {
             self.calls.insert((*call, program.clone()));
         }
         Ok(())
     }
 
-    fn conclude(&mut self, _: &View<'_>) -> Conclusion {
+    fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
         let describe = |(call, program): &(u64, String)| format!("{program} made syscall {call}");
         match self.calls.first() {
             None => Conclusion::Holds,
@@ -44,10 +44,10 @@ impl Check for UnsupportedSyscalls {
         }
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         match self.calls.len() as u64 {
             0 => Vec::new(),
-            value => vec![Measure { name: "calls_unanswered", value, unit: Unit::Count }],
+            value => vec![Measure { name: "calls_unanswered", value, unit: MetricUnit::Count }],
         }
     }
 }

@@ -9,30 +9,30 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
-use crate::raft::log_matching::Window;
+use crate::raft::group::format_group_suffix;
+use crate::raft::log_matching::LogIndexWindow;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a node's commit index never decreases, and all nodes agree on the committed entries",
-    without_argument::<CommitMonotonic>,
+    make_without_argument::<CommitMonotonic>,
 );
 
 #[derive(Clone, Copy)]
-struct Commit {
+struct ReportedCommit {
     term: u64,
-    chain: u64,
+    chain_hash: u64,
     host: usize,
 }
 
 /// The committed entries of each group, and the commit index of each (group, host).
 #[derive(Default)]
 struct CommitMonotonic {
-    commits: BTreeMap<u32, Window<Commit>>,
+    commits: BTreeMap<u32, LogIndexWindow<ReportedCommit>>,
     commit_indexes: BTreeMap<(u32, usize), u64>,
 }
 
@@ -41,30 +41,37 @@ impl CommitMonotonic {
         self.commit_indexes.insert((group, host), index);
     }
 
-    fn on_commit(&mut self, group: u32, index: u64, commit: Commit) -> Result<(), Finding> {
+    fn on_commit(&mut self, group: u32, index: u64, commit: ReportedCommit) -> Result<(), Finding> {
         let commit_index = self.commit_indexes.entry((group, commit.host)).or_insert(0);
         let before = std::mem::replace(commit_index, index);
         if index < before {
             let name = node_name(commit.host);
-            let group = of_group(group);
+            let group = format_group_suffix(group);
             let text =
                 format!("the commit index of {name}{group} went back from {before} to {index}");
-            return Err(Finding::at(commit.host, text));
+            return Err(Finding::on_host(commit.host, text));
         }
         self.check_agreement(group, index, commit)
     }
 
-    fn check_agreement(&mut self, group: u32, index: u64, commit: Commit) -> Result<(), Finding> {
-        let Some(slot) = self.commits.entry(group).or_default().slot(index) else { return Ok(()) };
+    fn check_agreement(
+        &mut self,
+        group: u32,
+        index: u64,
+        commit: ReportedCommit,
+    ) -> Result<(), Finding> {
+        let Some(slot) = self.commits.entry(group).or_default().slide_to_slot(index) else {
+            return Ok(());
+        };
         let first = *slot.get_or_insert(commit);
-        if (first.term, first.chain) == (commit.term, commit.chain) {
+        if (first.term, first.chain_hash) == (commit.term, commit.chain_hash) {
             return Ok(());
         }
         let text = format!(
             "{} and {} committed different entries at index {index}{}, with terms {} and {}",
             node_name(first.host),
             node_name(commit.host),
-            of_group(group),
+            format_group_suffix(group),
             first.term,
             commit.term
         );
@@ -75,9 +82,12 @@ impl CommitMonotonic {
 impl Check for CommitMonotonic {
     hears!(RaftEvent; no Appended, AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        let commit =
-            |term: &u64, chain: &u64| Commit { term: *term, chain: *chain, host: fact.host };
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        let commit = |term: &u64, chain: &u64| ReportedCommit {
+            term: *term,
+            chain_hash: *chain,
+            host: fact.host,
+        };
         match fact.get() {
             Some(RaftEvent::Recovered { group, commit, .. }) => {
                 self.on_recovery(*group, fact.host, *commit);
@@ -98,34 +108,34 @@ impl Check for CommitMonotonic {
 mod tests {
     use super::*;
 
-    fn commit(term: u64, chain: u64, host: usize) -> Commit {
-        Commit { term, chain, host }
+    fn reported_commit(term: u64, chain_hash: u64, host: usize) -> ReportedCommit {
+        ReportedCommit { term, chain_hash, host }
     }
 
     #[test]
     fn advancing_and_restarting_pass() {
         let mut check = CommitMonotonic::default();
-        check.on_commit(0, 3, commit(1, 30, 0)).unwrap();
-        check.on_commit(0, 5, commit(1, 50, 0)).unwrap();
+        check.on_commit(0, 3, reported_commit(1, 30, 0)).unwrap();
+        check.on_commit(0, 5, reported_commit(1, 50, 0)).unwrap();
         check.on_recovery(0, 0, 2);
-        check.on_commit(0, 3, commit(1, 30, 0)).unwrap();
-        check.on_commit(0, 5, commit(1, 50, 1)).unwrap();
+        check.on_commit(0, 3, reported_commit(1, 30, 0)).unwrap();
+        check.on_commit(0, 5, reported_commit(1, 50, 1)).unwrap();
     }
 
     #[test]
     fn decreasing_commit_index_fails() {
         let mut check = CommitMonotonic::default();
-        check.on_commit(0, 5, commit(1, 50, 0)).unwrap();
-        let finding = check.on_commit(0, 3, commit(1, 30, 0)).unwrap_err();
+        check.on_commit(0, 5, reported_commit(1, 50, 0)).unwrap();
+        let finding = check.on_commit(0, 3, reported_commit(1, 30, 0)).unwrap_err();
         assert_eq!(finding.text, "the commit index of n1 went back from 5 to 3");
     }
 
     #[test]
     fn disagreement_across_restarts_fails() {
         let mut check = CommitMonotonic::default();
-        check.on_commit(0, 5, commit(1, 50, 0)).unwrap();
+        check.on_commit(0, 5, reported_commit(1, 50, 0)).unwrap();
         check.on_recovery(0, 0, 0);
-        let finding = check.on_commit(0, 5, commit(2, 51, 1)).unwrap_err();
+        let finding = check.on_commit(0, 5, reported_commit(2, 51, 1)).unwrap_err();
         assert_eq!(finding.hosts, [0, 1]);
         assert!(finding.text.ends_with("at index 5, with terms 1 and 2"), "{}", finding.text);
     }

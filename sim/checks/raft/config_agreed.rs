@@ -9,66 +9,67 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::configs::Config;
-use crate::raft::group::of_group;
+use crate::raft::configs::MembershipConfig;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "all nodes go through the same configurations, use each only after it is committed, and \
      change voters only through a joint configuration",
-    without_argument::<ConfigAgreed>,
+    make_without_argument::<ConfigAgreed>,
 );
 
 #[derive(Default)]
-struct Group {
-    committed: u64,
+struct GroupConfigHistory {
+    commit_index: u64,
     /// The configuration that starts at each log index, and the host that first reported it.
-    configs: BTreeMap<u64, (usize, Config)>,
+    by_log_index: BTreeMap<u64, (usize, MembershipConfig)>,
 }
 
 /// The commit index and configurations of each group.
 #[derive(Default)]
 struct ConfigAgreed {
-    groups: BTreeMap<u32, Group>,
+    groups: BTreeMap<u32, GroupConfigHistory>,
 }
 
 /// Whether two configurations have the same members in the same roles.
-fn has_same_members(a: &Config, b: &Config) -> bool {
-    (a.voters, a.outgoing, a.learners) == (b.voters, b.outgoing, b.learners)
+fn has_same_members(a: &MembershipConfig, b: &MembershipConfig) -> bool {
+    (a.voter_mask, a.outgoing_voter_mask, a.learner_mask)
+        == (b.voter_mask, b.outgoing_voter_mask, b.learner_mask)
 }
 
 /// Whether `after` may directly follow `before`.
-fn may_follow(before: &Config, after: &Config) -> bool {
-    let enters = !before.is_joint() && after.outgoing == before.voters;
+fn is_valid_config_change(before: &MembershipConfig, after: &MembershipConfig) -> bool {
+    let enters = !before.is_joint() && after.outgoing_voter_mask == before.voter_mask;
     let leaves = before.is_joint()
         && !after.is_joint()
-        && (before.voters, before.learners) == (after.voters, after.learners);
+        && (before.voter_mask, before.learner_mask) == (after.voter_mask, after.learner_mask);
     has_same_members(before, after) || enters || leaves
 }
 
 impl ConfigAgreed {
-    fn group(&mut self, group: u32) -> &mut Group {
+    fn group_mut(&mut self, group: u32) -> &mut GroupConfigHistory {
         self.groups.entry(group).or_default()
     }
 
-    fn on_config(&mut self, id: u32, host: usize, config: Config) -> Result<(), Finding> {
-        let group = self.group(id);
+    fn on_config(&mut self, id: u32, host: usize, config: MembershipConfig) -> Result<(), Finding> {
+        let group = self.group_mut(id);
         let name = node_name(host);
-        let of = of_group(id);
-        let index = config.index;
-        if index > group.committed {
+        let of = format_group_suffix(id);
+        let index = config.log_index;
+        if index > group.commit_index {
             let text = format!(
                 "{name} uses the configuration{of} at index {index}, but the commit index is \
                  only {}",
-                group.committed
+                group.commit_index
             );
-            return Err(Finding::at(host, text));
+            return Err(Finding::on_host(host, text));
         }
-        let known = group.configs.get(&index).copied();
+        let known = group.by_log_index.get(&index).copied();
         if known.is_some_and(|(_, first)| has_same_members(&first, &config)) {
             return Ok(());
         }
@@ -79,35 +80,35 @@ impl ConfigAgreed {
             );
             return Err(Finding { hosts: vec![host, other], text });
         }
-        let before = group.configs.range(..index).next_back().map(|(_, (_, config))| config);
+        let before = group.by_log_index.range(..index).next_back().map(|(_, (_, config))| config);
         // The leader reports each change before any node can report a later one.
-        let is_newest = group.configs.range(index + 1..).next().is_none();
+        let is_newest = group.by_log_index.range(index + 1..).next().is_none();
         let is_valid = before.is_none_or(|before| match is_newest {
-            true => may_follow(before, &config),
+            true => is_valid_config_change(before, &config),
             false => has_same_members(before, &config),
         });
         if is_valid {
-            group.configs.insert(index, (host, config));
+            group.by_log_index.insert(index, (host, config));
             return Ok(());
         }
         let text = format!(
             "{name} uses a configuration{of} at index {index} that cannot follow the \
              previous one"
         );
-        Err(Finding::at(host, text))
+        Err(Finding::on_host(host, text))
     }
 }
 
 impl Check for ConfigAgreed {
     hears!(RaftEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
         if let RaftEvent::Committed { group, index, .. } = event {
-            let known = &mut self.group(*group).committed;
+            let known = &mut self.group_mut(*group).commit_index;
             *known = (*index).max(*known);
         }
-        match Config::from_event(event) {
+        match MembershipConfig::from_event(event) {
             Some(config) => self.on_config(event.group(), fact.host, config),
             None => Ok(()),
         }
@@ -118,52 +119,69 @@ impl Check for ConfigAgreed {
 mod tests {
     use super::*;
 
-    fn config(index: u64, voters: u64, outgoing: u64, learners: u64) -> Config {
-        Config { index, voters, outgoing, learners }
+    fn membership_config(
+        log_index: u64,
+        voter_mask: u64,
+        outgoing_voter_mask: u64,
+        learner_mask: u64,
+    ) -> MembershipConfig {
+        MembershipConfig { log_index, voter_mask, outgoing_voter_mask, learner_mask }
     }
 
     /// Returns a check in which n1 has seen the voters change from n1, n2, n3 to n3, n4, n5.
-    fn after_change() -> ConfigAgreed {
+    fn check_after_voter_change() -> ConfigAgreed {
         let mut check = ConfigAgreed::default();
-        check.on_config(1, 0, config(0, 0b111, 0, 0)).unwrap();
-        check.group(1).committed = 20;
-        check.on_config(1, 0, config(10, 0b11100, 0b111, 0b10)).unwrap();
-        check.on_config(1, 0, config(12, 0b11100, 0, 0b10)).unwrap();
+        check.on_config(1, 0, membership_config(0, 0b111, 0, 0)).unwrap();
+        check.group_mut(1).commit_index = 20;
+        check.on_config(1, 0, membership_config(10, 0b11100, 0b111, 0b10)).unwrap();
+        check.on_config(1, 0, membership_config(12, 0b11100, 0, 0b10)).unwrap();
         check
     }
 
     #[test]
     fn same_sequence_and_matching_snapshots_pass() {
-        let mut check = after_change();
-        check.on_config(1, 1, config(0, 0b111, 0, 0)).unwrap();
-        check.on_config(1, 1, config(10, 0b11100, 0b111, 0b10)).unwrap();
-        check.on_config(1, 3, config(11, 0b11100, 0b111, 0b10)).unwrap();
-        check.on_config(1, 4, config(17, 0b11100, 0, 0b10)).unwrap();
-        check.on_config(1, 2, config(4, 0b111, 0, 0)).unwrap();
+        let mut check = check_after_voter_change();
+        check.on_config(1, 1, membership_config(0, 0b111, 0, 0)).unwrap();
+        check.on_config(1, 1, membership_config(10, 0b11100, 0b111, 0b10)).unwrap();
+        check.on_config(1, 3, membership_config(11, 0b11100, 0b111, 0b10)).unwrap();
+        check.on_config(1, 4, membership_config(17, 0b11100, 0, 0b10)).unwrap();
+        check.on_config(1, 2, membership_config(4, 0b111, 0, 0)).unwrap();
     }
 
     #[test]
     fn uncommitted_configuration_fails() {
-        let finding = after_change().on_config(1, 2, config(21, 0b11111, 0b11100, 0)).unwrap_err();
+        let finding = check_after_voter_change()
+            .on_config(1, 2, membership_config(21, 0b11111, 0b11100, 0))
+            .unwrap_err();
         let text = "n3 uses the configuration at index 21, but the commit index is only 20";
         assert_eq!(finding.text, text);
     }
 
     #[test]
     fn disagreement_and_invalid_transitions_fail() {
-        assert!(after_change().on_config(1, 1, config(10, 0b11101, 0b111, 0)).is_err());
-        let direct = after_change().on_config(1, 0, config(15, 0b111, 0, 0)).unwrap_err();
+        assert!(
+            check_after_voter_change()
+                .on_config(1, 1, membership_config(10, 0b11101, 0b111, 0))
+                .is_err()
+        );
+        let direct = check_after_voter_change()
+            .on_config(1, 0, membership_config(15, 0b111, 0, 0))
+            .unwrap_err();
         assert!(direct.text.contains("cannot follow the previous one"), "{}", direct.text);
         assert!(
-            after_change().on_config(1, 0, config(15, 0b111, 0b110, 0)).is_err(),
+            check_after_voter_change()
+                .on_config(1, 0, membership_config(15, 0b111, 0b110, 0))
+                .is_err(),
             "the outgoing voters differ"
         );
-        let learner = config(15, 0b11110, 0, 0);
+        let learner = membership_config(15, 0b11110, 0, 0);
         assert!(
-            after_change().on_config(1, 0, learner).is_err(),
+            check_after_voter_change().on_config(1, 0, learner).is_err(),
             "a learner became a voter directly"
         );
-        let late = after_change().on_config(1, 4, config(11, 0b11100, 0, 0b10)).unwrap_err();
+        let late = check_after_voter_change()
+            .on_config(1, 4, membership_config(11, 0b11100, 0, 0b10))
+            .unwrap_err();
         assert_eq!(late.hosts, [4]);
     }
 }

@@ -9,25 +9,25 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 
 /// A Raft membership configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Config {
+pub(crate) struct MembershipConfig {
     /// The log index of the entry or snapshot that introduced it.
-    pub(crate) index: u64,
-    pub(crate) voters: u64,
+    pub(crate) log_index: u64,
+    pub(crate) voter_mask: u64,
     /// The old voters of a joint configuration.
-    pub(crate) outgoing: u64,
-    pub(crate) learners: u64,
+    pub(crate) outgoing_voter_mask: u64,
+    pub(crate) learner_mask: u64,
 }
 
-fn contains(set: u64, host: usize) -> bool {
+fn mask_contains(set: u64, host: usize) -> bool {
     host < 64 && set >> host & 1 == 1
 }
 
 fn is_majority(set: u64, is_included: &impl Fn(usize) -> bool) -> bool {
-    let all = (0..64).filter(|host| contains(set, *host));
+    let all = (0..64).filter(|host| mask_contains(set, *host));
     let mut size = 0;
     let mut counted = 0;
     for host in all {
@@ -37,72 +37,74 @@ fn is_majority(set: u64, is_included: &impl Fn(usize) -> bool) -> bool {
     counted > size / 2
 }
 
-impl Config {
+impl MembershipConfig {
     /// Returns the configuration that a `ConfigChanged` event reports.
-    pub(crate) fn from_event(event: &RaftEvent) -> Option<Config> {
+    pub(crate) fn from_event(event: &RaftEvent) -> Option<MembershipConfig> {
         match event {
-            RaftEvent::ConfigChanged { index, voters, outgoing, learners, .. } => Some(Config {
-                index: *index,
-                voters: *voters,
-                outgoing: *outgoing,
-                learners: *learners,
-            }),
+            RaftEvent::ConfigChanged { index, voters, outgoing, learners, .. } => {
+                Some(MembershipConfig {
+                    log_index: *index,
+                    voter_mask: *voters,
+                    outgoing_voter_mask: *outgoing,
+                    learner_mask: *learners,
+                })
+            }
             _ => None,
         }
     }
 
     pub(crate) fn is_joint(&self) -> bool {
-        self.outgoing != 0
+        self.outgoing_voter_mask != 0
     }
 
     /// Whether the host is a voter, in either half of a joint configuration.
     pub(crate) fn is_voter(&self, host: usize) -> bool {
-        contains(self.voters | self.outgoing, host)
+        mask_contains(self.voter_mask | self.outgoing_voter_mask, host)
     }
 
     /// Whether the host is a voter or a learner.
     pub(crate) fn is_member(&self, host: usize) -> bool {
-        self.is_voter(host) || contains(self.learners, host)
+        self.is_voter(host) || mask_contains(self.learner_mask, host)
     }
 
     /// Whether the hosts selected by `is_included` are a majority. A joint configuration needs a
     /// majority of both halves.
     pub(crate) fn has_quorum(&self, is_included: impl Fn(usize) -> bool) -> bool {
-        is_majority(self.voters, &is_included)
-            && (!self.is_joint() || is_majority(self.outgoing, &is_included))
+        is_majority(self.voter_mask, &is_included)
+            && (!self.is_joint() || is_majority(self.outgoing_voter_mask, &is_included))
     }
 }
 
 /// The configurations of one group.
 #[derive(Debug, Default)]
-pub(crate) struct Configs {
-    by_host: BTreeMap<usize, Config>,
-    newest: Option<Config>,
+pub(crate) struct MembershipTracker {
+    by_host: BTreeMap<usize, MembershipConfig>,
+    newest: Option<MembershipConfig>,
 }
 
-impl Configs {
+impl MembershipTracker {
     /// Records the configuration that `host` now uses.
-    pub(crate) fn record(&mut self, host: usize, config: Config) {
+    pub(crate) fn record(&mut self, host: usize, config: MembershipConfig) {
         self.by_host.insert(host, config);
-        if self.newest.is_none_or(|newest| newest.index <= config.index) {
+        if self.newest.is_none_or(|newest| newest.log_index <= config.log_index) {
             self.newest = Some(config);
         }
     }
 
     /// Records the configuration that `event` reports, if any. Returns whether there was one.
-    pub(crate) fn observe(&mut self, fact: &Fact<'_>, event: &RaftEvent) -> bool {
-        let reported = Config::from_event(event);
+    pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>, event: &RaftEvent) -> bool {
+        let reported = MembershipConfig::from_event(event);
         reported.into_iter().for_each(|config| self.record(fact.host, config));
         reported.is_some()
     }
 
     /// The configuration that `host` uses.
-    pub(crate) fn for_host(&self, host: usize) -> Option<&Config> {
+    pub(crate) fn for_host(&self, host: usize) -> Option<&MembershipConfig> {
         self.by_host.get(&host)
     }
 
     /// The configuration with the highest log index.
-    pub(crate) fn newest(&self) -> Option<&Config> {
+    pub(crate) fn newest(&self) -> Option<&MembershipConfig> {
         self.newest.as_ref()
     }
 }
@@ -111,13 +113,17 @@ impl Configs {
 mod tests {
     use super::*;
 
-    fn config(index: u64, voters: u64, outgoing: u64) -> Config {
-        Config { index, voters, outgoing, learners: 0b10_0000 }
+    fn membership_config(
+        log_index: u64,
+        voter_mask: u64,
+        outgoing_voter_mask: u64,
+    ) -> MembershipConfig {
+        MembershipConfig { log_index, voter_mask, outgoing_voter_mask, learner_mask: 0b10_0000 }
     }
 
     #[test]
     fn joint_configuration_needs_both_majorities() {
-        let joint = config(5, 0b11100, 0b00111);
+        let joint = membership_config(5, 0b11100, 0b00111);
         assert!(joint.has_quorum(|host| host == 0 || host == 2 || host == 3));
         assert!(!joint.has_quorum(|host| host >= 2), "only one of the three old voters");
         assert!(!joint.has_quorum(|host| host <= 2), "only one of the three new voters");
@@ -126,18 +132,18 @@ mod tests {
 
     #[test]
     fn majority_is_more_than_half_and_excludes_learners() {
-        let four = config(5, 0b1111, 0);
+        let four = membership_config(5, 0b1111, 0);
         assert!(!four.has_quorum(|host| host < 2 || host == 5));
         assert!(four.has_quorum(|host| host < 3));
     }
 
     #[test]
     fn older_configuration_does_not_replace_newest() {
-        let mut configs = Configs::default();
-        configs.record(0, config(0, 0b111, 0));
-        configs.record(0, config(9, 0b110, 0));
-        configs.record(1, config(0, 0b111, 0));
-        assert_eq!(configs.newest().map(|c| c.index), Some(9));
-        assert_eq!(configs.for_host(1).map(|c| c.index), Some(0));
+        let mut configs = MembershipTracker::default();
+        configs.record(0, membership_config(0, 0b111, 0));
+        configs.record(0, membership_config(9, 0b110, 0));
+        configs.record(1, membership_config(0, 0b111, 0));
+        assert_eq!(configs.newest().map(|c| c.log_index), Some(9));
+        assert_eq!(configs.for_host(1).map(|c| c.log_index), Some(0));
     }
 }

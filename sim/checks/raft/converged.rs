@@ -10,41 +10,42 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, LivenessStatus, View};
+use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{eventually, without_argument};
+use crate::common::entry::{eventually_check, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
-use crate::raft::configs::Configs;
-use crate::raft::group::of_group;
+use crate::raft::configs::MembershipTracker;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = eventually(
+pub const DEFINITION: CheckDefinition = eventually_check(
     "after all faults are healed, all members apply the same log up to the commit index",
-    without_argument::<Converged>,
+    make_without_argument::<Converged>,
 );
 
 /// A node's last applied index, and the chain hash at that index if the node reported it.
-type Applied = (u64, Option<u64>);
+type AppliedPosition = (u64, Option<u64>);
 
 #[derive(Default)]
-struct Group {
-    committed: u64,
-    applied: BTreeMap<usize, Applied>,
-    configs: Configs,
+struct GroupProgress {
+    commit_index: u64,
+    applied_by_host: BTreeMap<usize, AppliedPosition>,
+    membership: MembershipTracker,
 }
 
 /// The progress of each running node in each group.
 #[derive(Default)]
 struct Converged {
-    groups: BTreeMap<u32, Group>,
+    groups: BTreeMap<u32, GroupProgress>,
 }
 
-impl Group {
+impl GroupProgress {
     /// Describes why `nodes` have not converged, or returns `None` if they have.
-    fn unmet(&self, nodes: impl Iterator<Item = usize>) -> Option<String> {
-        let furthest = self.applied.values().map(|a| a.0).max().unwrap_or(0).max(self.committed);
-        let newest = self.configs.newest();
+    fn describe_nonconvergence(&self, nodes: impl Iterator<Item = usize>) -> Option<String> {
+        let furthest =
+            self.applied_by_host.values().map(|a| a.0).max().unwrap_or(0).max(self.commit_index);
+        let newest = self.membership.newest();
         let mut lags = Vec::new();
         if newest.is_some_and(|config| config.is_joint()) {
             lags.push("the configuration is still joint".to_string());
@@ -52,7 +53,7 @@ impl Group {
         let mut first: Option<(usize, u64)> = None;
         for host in nodes.filter(|host| newest.is_none_or(|c| c.is_member(*host))) {
             let name = node_name(host);
-            match self.applied.get(&host) {
+            match self.applied_by_host.get(&host) {
                 None => lags.push(format!("{name} has not recovered")),
                 Some((index, _)) if *index < furthest => {
                     let missing = furthest - index;
@@ -75,12 +76,15 @@ impl Group {
 }
 
 impl Converged {
-    fn unmet(&self, nodes: impl Iterator<Item = usize> + Clone) -> Option<String> {
-        let describe = |(id, group): (&u32, &Group)| {
+    fn describe_nonconvergence(
+        &self,
+        nodes: impl Iterator<Item = usize> + Clone,
+    ) -> Option<String> {
+        let describe = |(id, group): (&u32, &GroupProgress)| {
             Some(format!(
                 "the logs{} have not converged: {}",
-                of_group(*id),
-                group.unmet(nodes.clone())?
+                format_group_suffix(*id),
+                group.describe_nonconvergence(nodes.clone())?
             ))
         };
         self.groups.iter().find_map(describe)
@@ -88,7 +92,7 @@ impl Converged {
 
     fn on_exit(&mut self, host: usize) {
         for group in self.groups.values_mut() {
-            group.applied.remove(&host);
+            group.applied_by_host.remove(&host);
         }
     }
 }
@@ -96,13 +100,13 @@ impl Converged {
 impl Check for Converged {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if termination_cause(fact).is_some() {
             self.on_exit(fact.host);
         }
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
-            self.groups.entry(event.group()).or_default().configs.observe(fact, event);
+            self.groups.entry(event.group()).or_default().membership.observe(fact, event);
             return Ok(());
         }
         let (applied, committed) = match event {
@@ -113,15 +117,17 @@ impl Check for Converged {
             _ => return Ok(()),
         };
         let group = self.groups.entry(event.group()).or_default();
-        group.committed = group.committed.max(committed);
+        group.commit_index = group.commit_index.max(committed);
         if let Some(applied) = applied {
-            group.applied.insert(fact.host, applied);
+            group.applied_by_host.insert(fact.host, applied);
         }
         Ok(())
     }
 
-    fn standing(&self, view: &View<'_>) -> LivenessStatus {
-        match self.unmet((0..view.nodes()).filter(|host| !view.refused(*host))) {
+    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
+        match self.describe_nonconvergence(
+            (0..view.node_count()).filter(|host| !view.has_refused_to_serve(*host)),
+        ) {
             None => LivenessStatus::Holds,
             Some(what) => LivenessStatus::Awaits(what),
         }
@@ -131,55 +137,73 @@ impl Check for Converged {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::configs::Config;
+    use crate::raft::configs::MembershipConfig;
 
-    fn group(committed: u64, applied: &[Applied]) -> Group {
-        let applied = applied.iter().copied().enumerate().collect();
-        Group { committed, applied, configs: Configs::default() }
+    fn group_progress(commit_index: u64, applied: &[AppliedPosition]) -> GroupProgress {
+        let applied_by_host = applied.iter().copied().enumerate().collect();
+        GroupProgress { commit_index, applied_by_host, membership: MembershipTracker::default() }
     }
 
     #[test]
     fn equal_logs_converge_even_if_restored_from_snapshot() {
-        assert_eq!(group(9, &[(9, Some(90)), (9, None), (9, Some(90))]).unmet(0..3), None);
-        assert_eq!(Converged::default().unmet(0..3), None);
+        assert_eq!(
+            group_progress(9, &[(9, Some(90)), (9, None), (9, Some(90))])
+                .describe_nonconvergence(0..3),
+            None
+        );
+        assert_eq!(Converged::default().describe_nonconvergence(0..3), None);
     }
 
     #[test]
     fn violation_names_lagging_nodes() {
-        let text = group(500, &[(500, Some(1)), (488, Some(2))]).unmet(0..3).expect("not equal");
+        let text = group_progress(500, &[(500, Some(1)), (488, Some(2))])
+            .describe_nonconvergence(0..3)
+            .expect("not equal");
         assert_eq!(text, "n2 has applied 488 of 500, 12 to go; n3 has not recovered");
-        let all_behind = group(500, &[(499, Some(1)), (499, Some(1))]).unmet(0..2);
+        let all_behind =
+            group_progress(500, &[(499, Some(1)), (499, Some(1))]).describe_nonconvergence(0..2);
         assert!(all_behind.is_some());
     }
 
     #[test]
     fn different_logs_of_equal_length_do_not_converge() {
-        let text = group(9, &[(9, Some(90)), (9, Some(91))]).unmet(0..2).expect("not equal");
+        let text = group_progress(9, &[(9, Some(90)), (9, Some(91))])
+            .describe_nonconvergence(0..2)
+            .expect("not equal");
         assert_eq!(text, "n2 and n1 differ at index 9");
     }
 
     #[test]
     fn only_members_must_converge() {
         let at = |index| Some((index, Some(index)));
-        let mut group = group(9, &[]);
-        group.applied.extend([at(9), at(4), at(9)].into_iter().flatten().enumerate());
-        let config = |index, outgoing| Config { index, voters: 0b101, outgoing, learners: 0 };
-        group.configs.record(0, config(3, 0b111));
-        let text = group.unmet(0..3).expect("the configuration is joint");
+        let mut group = group_progress(9, &[]);
+        group.applied_by_host.extend([at(9), at(4), at(9)].into_iter().flatten().enumerate());
+        let config = |log_index, outgoing_voter_mask| MembershipConfig {
+            log_index,
+            voter_mask: 0b101,
+            outgoing_voter_mask,
+            learner_mask: 0,
+        };
+        group.membership.record(0, config(3, 0b111));
+        let text = group.describe_nonconvergence(0..3).expect("the configuration is joint");
         assert!(text.contains("is still joint") && text.contains("n2 has applied 4"));
-        group.configs.record(0, config(4, 0));
-        assert_eq!(group.unmet(0..3), None);
+        group.membership.record(0, config(4, 0));
+        assert_eq!(group.describe_nonconvergence(0..3), None);
     }
 
     #[test]
     fn node_that_is_down_has_not_converged() {
         let mut check = Converged::default();
-        check.groups.insert(0, group(9, &[(9, Some(90)), (9, Some(90))]));
+        check.groups.insert(0, group_progress(9, &[(9, Some(90)), (9, Some(90))]));
         check.on_exit(1);
         assert_eq!(
-            check.unmet(0..2).expect("n2 is down"),
+            check.describe_nonconvergence(0..2).expect("n2 is down"),
             "the logs have not converged: n2 has not recovered"
         );
-        assert_eq!(check.unmet(0..1), None, "a node that refused to serve is ignored");
+        assert_eq!(
+            check.describe_nonconvergence(0..1),
+            None,
+            "a node that refused to serve is ignored"
+        );
     }
 }

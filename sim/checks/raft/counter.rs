@@ -4,20 +4,20 @@ use std::any::Any;
 
 use host::Event;
 use raft_driver::event::RaftEvent::{self, AppendAcked, Appended, Applied, Committed};
-use seed::check::{Check, Fact};
+use seed::check::{Check, ObservedEvent};
 
 use crate::common::counter::event_counter_except;
 
 /// Creates a check that counts the events for which `is_match` is true. It skips the events that
 /// are emitted for every log entry.
-pub(super) fn count_events(
+pub(super) fn raft_event_counter(
     argument: Option<&str>,
-    is_match: impl FnMut(&Fact<'_>) -> bool + Send + 'static,
+    is_match: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
 ) -> Result<Box<dyn Check>, String> {
-    event_counter_except::<RaftEvent>(argument, is_per_entry, is_match)
+    event_counter_except::<RaftEvent>(argument, is_per_log_entry_event, is_match)
 }
 
-fn is_per_entry(event: &dyn Event) -> bool {
+fn is_per_log_entry_event(event: &dyn Event) -> bool {
     let event = (event as &dyn Any).downcast_ref();
     matches!(event, Some(Appended { .. } | AppendAcked { .. } | Committed { .. } | Applied { .. }))
 }

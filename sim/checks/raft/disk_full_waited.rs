@@ -5,29 +5,31 @@
 //! The end of the wait is counted, not its start. Events after the final fault do not count.
 
 use raft_driver::event::RaftEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes;
-use crate::raft::counter::count_events;
+use crate::common::entry::sometimes_check;
+use crate::raft::counter::raft_event_counter;
 
-pub const WORD: CheckDefinition =
-    sometimes("a node waited for disk space and then resumed", |a| count_events(a, is_match));
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a node waited for disk space and then resumed", |a| {
+        raft_event_counter(a, is_disk_full_wait_over)
+    });
 
-fn is_match(fact: &Fact<'_>) -> bool {
+fn is_disk_full_wait_over(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::DiskRoom { .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn only_finished_wait_counts() {
         let full = RaftEvent::DiskFull { group: 0, segment: 3 };
         let room = RaftEvent::DiskRoom { group: 0, waited_ns: 5 };
-        assert_eq!(count(is_match, &[(0, &full)]), 0);
-        assert_eq!(count(is_match, &[(0, &full), (0, &room)]), 1);
+        assert_eq!(count_matching_events(is_disk_full_wait_over, &[(0, &full)]), 0);
+        assert_eq!(count_matching_events(is_disk_full_wait_over, &[(0, &full), (0, &room)]), 1);
     }
 }

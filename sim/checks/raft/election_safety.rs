@@ -9,15 +9,15 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition =
-    always("a term has at most one leader", without_argument::<ElectionSafety>);
+pub const DEFINITION: CheckDefinition =
+    always_check("a term has at most one leader", make_without_argument::<ElectionSafety>);
 
 /// The winner of each (group, term).
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl ElectionSafety {
         }
         let a = node_name(first);
         let b = node_name(host);
-        let group = of_group(group);
+        let group = format_group_suffix(group);
         let text = format!("{a} and {b} both won term {term}{group}");
         Err(Finding { hosts: vec![first, host], text })
     }
@@ -42,7 +42,7 @@ impl ElectionSafety {
 impl Check for ElectionSafety {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::Leader { group, term, .. }) => {
                 self.on_elected(*group, *term, fact.host)

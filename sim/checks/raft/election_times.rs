@@ -15,122 +15,126 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 use crate::common::node::termination_cause;
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures one election, from the first leader failure or else from the boot of all nodes: \
      election_won (until a stable leader is elected), election_heard (until its first follower), \
      elections_split (terms in between without a winner)",
-    without_argument::<ElectionTimes>,
+    make_without_argument::<ElectionTimes>,
 );
 
 /// The winner of a term, and when the first other node followed it.
 #[derive(Debug)]
-struct Winner {
+struct TermWinner {
     host: usize,
-    at: Time,
+    elected_at: Time,
     first_followed_at: Option<Time>,
     followers: BTreeSet<usize>,
 }
 
 /// The result of the election: times since its start, and the number of terms without a winner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Election {
-    won: Time,
-    heard: Option<Time>,
-    split: u64,
+struct ElectionResult {
+    time_to_win: Time,
+    time_to_first_follower: Option<Time>,
+    terms_without_winner: u64,
 }
 
 #[derive(Default)]
 struct ElectionTimes {
     /// When the election began.
-    start: Time,
+    started_at: Time,
     /// Whether a leader has failed.
     has_leader_failed: bool,
     /// The most recent stable leader.
-    leader: Option<usize>,
-    /// The terms since `start` that had a candidate, each with its winner if any.
-    terms: BTreeMap<u64, Option<Winner>>,
-    result: Option<Election>,
+    stable_leader: Option<usize>,
+    /// The terms since `started_at` that had a candidate, each with its winner if any.
+    winner_by_term: BTreeMap<u64, Option<TermWinner>>,
+    result: Option<ElectionResult>,
 }
 
 impl ElectionTimes {
-    fn begin(&mut self, at: Time) {
-        self.start = at;
-        self.terms.clear();
+    fn restart_measurement(&mut self, at: Time) {
+        self.started_at = at;
+        self.winner_by_term.clear();
         self.result = None;
     }
 
     fn on_recovery(&mut self, at: Time) {
-        if self.leader.is_none() && !self.has_leader_failed {
-            self.begin(at);
+        if self.stable_leader.is_none() && !self.has_leader_failed {
+            self.restart_measurement(at);
         }
     }
 
     fn on_exit(&mut self, host: usize, at: Time) {
-        if self.leader == Some(host) && !self.has_leader_failed {
+        if self.stable_leader == Some(host) && !self.has_leader_failed {
             self.has_leader_failed = true;
-            self.begin(at);
+            self.restart_measurement(at);
         }
     }
 
-    fn on_elected(&mut self, host: usize, term: u64, at: Time) {
-        let won = Winner { host, at, first_followed_at: None, followers: BTreeSet::new() };
-        self.terms.insert(term, Some(won));
+    fn on_elected(&mut self, host: usize, term: u64, elected_at: Time) {
+        let won =
+            TermWinner { host, elected_at, first_followed_at: None, followers: BTreeSet::new() };
+        self.winner_by_term.insert(term, Some(won));
     }
 
     /// Records that `host` follows `leader`, which becomes stable once it has a majority of the
     /// `nodes` nodes.
     fn on_follower(&mut self, host: usize, (leader, term): (u64, u64), at: Time, nodes: usize) {
-        let won = self.terms.get_mut(&term).and_then(Option::as_mut);
+        let won = self.winner_by_term.get_mut(&term).and_then(Option::as_mut);
         let Some(won) = won.filter(|won| won.host as u64 + 1 == leader && won.host != host) else {
             return;
         };
         won.first_followed_at.get_or_insert(at);
         won.followers.insert(host);
         if (won.followers.len() + 1) * 2 > nodes {
-            self.mark_stable(leader as usize - 1, term);
+            self.mark_stable_leader(leader as usize - 1, term);
         }
     }
 
     /// Marks `host` as a stable leader if it won `term`, and records the result.
-    fn mark_stable(&mut self, host: usize, term: u64) {
-        let Some(Some(won)) = self.terms.get(&term) else { return };
+    fn mark_stable_leader(&mut self, host: usize, term: u64) {
+        let Some(Some(won)) = self.winner_by_term.get(&term) else { return };
         if won.host != host || self.result.is_some() {
             return;
         }
-        self.leader = Some(host);
-        let earlier = self.terms.range(..term);
-        let split = earlier.filter(|(_, won)| won.is_none()).count() as u64;
-        let since = |at: Time| at - self.start;
-        self.result =
-            Some(Election { won: since(won.at), heard: won.first_followed_at.map(since), split });
+        self.stable_leader = Some(host);
+        let earlier = self.winner_by_term.range(..term);
+        let terms_without_winner = earlier.filter(|(_, won)| won.is_none()).count() as u64;
+        let since = |at: Time| at - self.started_at;
+        self.result = Some(ElectionResult {
+            time_to_win: since(won.elected_at),
+            time_to_first_follower: won.first_followed_at.map(since),
+            terms_without_winner,
+        });
     }
 }
 
 impl Check for ElectionTimes {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let host = fact.host;
         let at = fact.at;
         match fact.get() {
             Some(RaftEvent::Recovered { .. }) => self.on_recovery(at),
             Some(RaftEvent::Candidate { term, .. }) => {
-                self.terms.entry(*term).or_default();
+                self.winner_by_term.entry(*term).or_default();
             }
             Some(RaftEvent::Leader { term, .. }) => {
                 self.on_elected(host, *term, at);
             }
             Some(RaftEvent::Follower { term, leader, .. }) => {
-                self.on_follower(host, (*leader, *term), at, view.nodes());
+                self.on_follower(host, (*leader, *term), at, view.node_count());
             }
-            Some(RaftEvent::Committed { term, .. }) => self.mark_stable(host, *term),
+            Some(RaftEvent::Committed { term, .. }) => self.mark_stable_leader(host, *term),
             Some(_) => {}
             None if termination_cause(fact).is_some() => self.on_exit(host, at),
             None => {}
@@ -138,11 +142,18 @@ impl Check for ElectionTimes {
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let Some(Election { won, heard, split }) = self.result else { return Vec::new() };
-        let time = |name, value| Measure { name, value, unit: Unit::Time };
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        let Some(ElectionResult {
+            time_to_win: won,
+            time_to_first_follower: heard,
+            terms_without_winner: split,
+        }) = self.result
+        else {
+            return Vec::new();
+        };
+        let time = |name, value| Measure { name, value, unit: MetricUnit::Time };
         let heard = heard.map(|heard| time("election_heard", heard));
-        let split = Measure { name: "elections_split", value: split, unit: Unit::Count };
+        let split = Measure { name: "elections_split", value: split, unit: MetricUnit::Count };
         [Some(time("election_won", won)), heard, Some(split)].into_iter().flatten().collect()
     }
 }
@@ -151,11 +162,11 @@ impl Check for ElectionTimes {
 mod tests {
     use super::*;
 
-    fn elected() -> ElectionTimes {
+    fn times_after_election() -> ElectionTimes {
         let mut times = ElectionTimes::default();
         times.on_recovery(10);
         times.on_recovery(30);
-        times.terms.insert(2, None);
+        times.winner_by_term.insert(2, None);
         times.on_elected(1, 3, 130);
         times.on_follower(2, (0, 3), 140, 5);
         times.on_follower(1, (2, 3), 145, 5);
@@ -166,12 +177,16 @@ mod tests {
 
     #[test]
     fn election_starts_at_last_boot_and_needs_majority() {
-        let mut times = elected();
+        let mut times = times_after_election();
         assert_eq!(times.result, None, "two of five follow");
-        times.mark_stable(2, 3);
+        times.mark_stable_leader(2, 3);
         assert_eq!(times.result, None, "a follower's commit does not make it a stable leader");
         times.on_follower(3, (2, 3), 160, 5);
-        let result = Election { won: 100, heard: Some(120), split: 1 };
+        let result = ElectionResult {
+            time_to_win: 100,
+            time_to_first_follower: Some(120),
+            terms_without_winner: 1,
+        };
         assert_eq!(times.result, Some(result));
         times.on_recovery(500);
         assert_eq!(times.result, Some(result), "a later boot is ignored");
@@ -179,16 +194,23 @@ mod tests {
 
     #[test]
     fn first_leader_failure_restarts_measurement() {
-        let mut times = elected();
-        times.mark_stable(1, 3);
+        let mut times = times_after_election();
+        times.mark_stable_leader(1, 3);
         times.on_exit(4, 900);
         assert!(times.result.is_some(), "a follower died");
         times.on_exit(1, 1000);
         assert_eq!(times.result, None);
         times.on_recovery(1100);
         times.on_elected(2, 4, 1200);
-        times.mark_stable(2, 4);
-        assert_eq!(times.result, Some(Election { won: 200, heard: None, split: 0 }));
+        times.mark_stable_leader(2, 4);
+        assert_eq!(
+            times.result,
+            Some(ElectionResult {
+                time_to_win: 200,
+                time_to_first_follower: None,
+                terms_without_winner: 0
+            })
+        );
         times.on_exit(2, 5000);
         assert!(times.result.is_some(), "only the first leader failure counts");
     }
@@ -203,14 +225,21 @@ mod tests {
         times.on_follower(3, (3, 3), 250, 5);
         times.on_follower(4, (2, 2), 260, 4);
         assert_eq!(
-            times.result.map(|r| r.won),
+            times.result.map(|r| r.time_to_win),
             Some(100),
             "three of four is a majority, even if late"
         );
         let mut times = ElectionTimes::default();
         times.on_elected(1, 2, 100);
         times.on_elected(2, 3, 200);
-        times.mark_stable(2, 3);
-        assert_eq!(times.result, Some(Election { won: 200, heard: None, split: 0 }));
+        times.mark_stable_leader(2, 3);
+        assert_eq!(
+            times.result,
+            Some(ElectionResult {
+                time_to_win: 200,
+                time_to_first_follower: None,
+                terms_without_winner: 0
+            })
+        );
     }
 }

@@ -19,25 +19,25 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 use crate::common::node::termination_cause;
-use crate::raft::configs::Configs;
+use crate::raft::configs::MembershipTracker;
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures elections: elections (terms started), reelections (those after the first leader), \
      needless_elections (reelections with no node down or paused and no link partitioned for the \
      preceding second), leader_changes, no_leader_total and no_leader_max (total and longest \
      time without a leader, from the first leader to the end of the settle phase)",
-    without_argument::<Elections>,
+    make_without_argument::<ElectionMetrics>,
 );
 
 /// A node's last reported role and term in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct State {
+pub(crate) struct RoleAndTerm {
     /// `leader`, `candidate` or `follower`.
     pub(crate) role: &'static str,
     /// The node's term, or 0 if none was reported.
@@ -46,21 +46,21 @@ pub(crate) struct State {
 
 /// The terms and roles of one group.
 #[derive(Default)]
-pub(crate) struct Group {
+pub(crate) struct GroupLeadership {
     /// The highest term that has started.
     highest_term: u64,
     /// The state of each running node.
-    pub(crate) states: BTreeMap<usize, State>,
+    pub(crate) roles_by_host: BTreeMap<usize, RoleAndTerm>,
     last_leader: Option<usize>,
     /// The group's membership.
-    configs: Configs,
+    membership: MembershipTracker,
     /// The target of a leadership transfer, and the term that it should win.
     transfer_target: Option<(usize, u64)>,
 }
 
 /// The effect of one event on a group's leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Transition {
+pub(crate) struct LeadershipTransition {
     /// Whether a new term started.
     term_began: bool,
     /// Whether the group has had a leader before.
@@ -71,24 +71,24 @@ pub(crate) struct Transition {
     leader_changed: bool,
 }
 
-impl Transition {
+impl LeadershipTransition {
     /// Whether a term started after the first leader, other than by a leadership transfer.
     pub(crate) fn is_unrequested_reelection(&self) -> bool {
         self.term_began && self.had_leader && !self.is_transfer
     }
 }
 
-impl Group {
-    fn set_role(&mut self, host: usize, role: &'static str, term: u64) -> Transition {
+impl GroupLeadership {
+    fn set_role(&mut self, host: usize, role: &'static str, term: u64) -> LeadershipTransition {
         let term_began = role != "follower" && term > self.highest_term;
         if term_began {
             self.highest_term = term;
         }
-        self.states.insert(host, State { role, term });
+        self.roles_by_host.insert(host, RoleAndTerm { role, term });
         let had_leader = self.last_leader.is_some();
         let is_transfer = term_began && self.transfer_target == Some((host, term));
         let mut transition =
-            Transition { term_began, had_leader, is_transfer, leader_changed: false };
+            LeadershipTransition { term_began, had_leader, is_transfer, leader_changed: false };
         if role == "leader" {
             let before = self.last_leader.replace(host);
             transition.leader_changed = before.is_some_and(|b| b != host);
@@ -104,43 +104,43 @@ impl Group {
         nodes: usize,
         connected: impl Fn(usize, usize) -> bool,
     ) -> bool {
-        let leads = |(host, state): (&usize, &State)| {
-            let later = |h: usize| self.states.get(&h).is_some_and(|s| s.term > state.term);
+        let leads = |(host, state): (&usize, &RoleAndTerm)| {
+            let later = |h: usize| self.roles_by_host.get(&h).is_some_and(|s| s.term > state.term);
             let follows = |h: usize| h < nodes && connected(*host, h) && !later(h);
             state.role == "leader"
                 && connected(*host, *host)
-                && match self.configs.for_host(*host) {
+                && match self.membership.for_host(*host) {
                     Some(config) => config.has_quorum(follows),
                     None => has_majority(nodes, follows),
                 }
         };
-        self.states.iter().any(leads)
+        self.roles_by_host.iter().any(leads)
     }
 }
 
 /// The terms and roles of all groups, as the nodes report them.
 #[derive(Default)]
-pub(crate) struct Leadership {
-    pub(crate) groups: BTreeMap<u32, Group>,
+pub(crate) struct LeadershipTracker {
+    pub(crate) groups: BTreeMap<u32, GroupLeadership>,
 }
 
-impl Leadership {
+impl LeadershipTracker {
     /// Processes an event. Returns `None` if the event cannot affect leadership.
-    pub(crate) fn record(&mut self, fact: &Fact<'_>) -> Option<Transition> {
+    pub(crate) fn record(&mut self, fact: &ObservedEvent<'_>) -> Option<LeadershipTransition> {
         let host = fact.host;
         if let Some(event) = fact.get::<KernelEvent>() {
             if termination_cause(fact).is_some() {
                 for group in self.groups.values_mut() {
-                    group.states.remove(&host);
+                    group.roles_by_host.remove(&host);
                 }
             }
             let matters = !matches!(event, KernelEvent::Fault { .. });
-            return matters.then(Transition::default);
+            return matters.then(LeadershipTransition::default);
         }
         let event = fact.get::<RaftEvent>()?;
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
-            self.groups.entry(event.group()).or_default().configs.observe(fact, event);
-            return Some(Transition::default());
+            self.groups.entry(event.group()).or_default().membership.observe(fact, event);
+            return Some(LeadershipTransition::default());
         }
         let (role, term) = match event {
             RaftEvent::Recovered { term, .. } | RaftEvent::Follower { term, .. } => {
@@ -160,20 +160,21 @@ impl Leadership {
     }
 
     /// Whether every group that ever had a leader has one now.
-    fn has_kept_leaders(&self, view: &View<'_>) -> bool {
+    fn all_led_groups_have_leader(&self, view: &CheckView<'_>) -> bool {
         let mut groups = self.groups.values().filter(|g| g.last_leader.is_some());
-        groups.all(|g| g.has_leader(view.nodes(), |a, b| are_connected(view, a, b)))
+        groups.all(|g| g.has_leader(view.node_count(), |a, b| are_connected(view, a, b)))
     }
 
     /// Whether every group has a leader.
-    pub(crate) fn has_leaders(&self, view: &View<'_>) -> bool {
-        let led = |g: &Group| g.has_leader(view.nodes(), |a, b| are_connected(view, a, b));
+    pub(crate) fn all_groups_have_leader(&self, view: &CheckView<'_>) -> bool {
+        let led =
+            |g: &GroupLeadership| g.has_leader(view.node_count(), |a, b| are_connected(view, a, b));
         !self.groups.is_empty() && self.groups.values().all(led)
     }
 }
 
 /// Whether both hosts are running and can reach each other.
-fn are_connected(view: &View<'_>, a: usize, b: usize) -> bool {
+fn are_connected(view: &CheckView<'_>, a: usize, b: usize) -> bool {
     let runs = |h: usize| view.live(h) && !view.paused(h);
     let is_reachable = a == b || (view.reaches(a, b) && view.reaches(b, a));
     runs(a) && runs(b) && is_reachable
@@ -185,20 +186,20 @@ fn has_majority(nodes: usize, is_included: impl Fn(usize) -> bool) -> bool {
 
 /// Accumulates the periods in which something, such as a leader or a lease, is absent.
 #[derive(Debug, Default)]
-pub(crate) struct Gaps {
-    since: Option<Time>,
+pub(crate) struct GapTracker {
+    open_since: Option<Time>,
     total: Time,
     longest: Time,
 }
 
-impl Gaps {
+impl GapTracker {
     /// Records whether the tracked thing is present from time `at` on.
     pub(crate) fn update(&mut self, at: Time, is_present: bool) {
-        match (is_present, self.since) {
-            (false, None) => self.since = Some(at),
+        match (is_present, self.open_since) {
+            (false, None) => self.open_since = Some(at),
             (true, Some(_)) => {
-                (self.total, self.longest) = self.until(at);
-                self.since = None;
+                (self.total, self.longest) = self.total_and_longest(at);
+                self.open_since = None;
             }
             _ => {}
         }
@@ -206,48 +207,48 @@ impl Gaps {
 
     /// Whether a gap is in progress.
     pub(crate) fn is_open(&self) -> bool {
-        self.since.is_some()
+        self.open_since.is_some()
     }
 
     /// Returns the total and the longest gap up to time `at`, including one in progress.
-    pub(crate) fn until(&self, at: Time) -> (Time, Time) {
-        let open = self.since.map_or(0, |since| at - since);
+    pub(crate) fn total_and_longest(&self, at: Time) -> (Time, Time) {
+        let open = self.open_since.map_or(0, |since| at - since);
         (self.total + open, self.longest.max(open))
     }
 }
 
 /// The grace period after a disturbance, during which elections are not needless.
-pub(crate) struct GracePeriod {
+pub(crate) struct ElectionGracePeriod {
     duration: Time,
     /// The time of the last disturbance. It starts at 0, because booting is one.
-    last_disturbance: Time,
+    last_disturbance_at: Time,
 }
 
-impl GracePeriod {
+impl ElectionGracePeriod {
     /// The default duration: 1 s, which is a few election timeouts.
-    pub(crate) const DEFAULT: Time = 1_000_000_000;
+    pub(crate) const DEFAULT_DURATION: Time = 1_000_000_000;
 
-    pub(crate) fn new(duration: Time) -> GracePeriod {
-        GracePeriod { duration, last_disturbance: 0 }
+    pub(crate) fn new(duration: Time) -> ElectionGracePeriod {
+        ElectionGracePeriod { duration, last_disturbance_at: 0 }
     }
 
     /// Restarts the grace period if the event can cause an election.
-    pub(crate) fn record(&mut self, fact: &Fact<'_>) {
-        if is_disturbance(fact) {
-            self.last_disturbance = fact.at;
+    pub(crate) fn restart_if_disturbed(&mut self, fact: &ObservedEvent<'_>) {
+        if can_cause_election(fact) {
+            self.last_disturbance_at = fact.at;
         }
     }
 
     /// Returns the time since the last disturbance, or `None` during the grace period.
-    pub(crate) fn quiet_time(&self, now: Time) -> Option<Time> {
-        let quiet = now - self.last_disturbance;
+    pub(crate) fn time_since_disturbance(&self, now: Time) -> Option<Time> {
+        let quiet = now - self.last_disturbance_at;
         (quiet > self.duration).then_some(quiet)
     }
 }
 
 /// Whether the event can cause an election: a failure, the end of a failure, or a leadership
 /// transfer.
-fn is_disturbance(fact: &Fact<'_>) -> bool {
+fn can_cause_election(fact: &ObservedEvent<'_>) -> bool {
     let by_kernel = matches!(
         fact.get(),
         Some(
@@ -269,72 +270,77 @@ fn is_disturbance(fact: &Fact<'_>) -> bool {
     by_kernel || matches!(fact.get(), Some(RaftEvent::TransferStarted { .. }))
 }
 
-struct Elections {
-    leadership: Leadership,
-    elections: u64,
+struct ElectionMetrics {
+    leadership: LeadershipTracker,
+    terms_started: u64,
     reelections: u64,
-    needless: u64,
-    changes: u64,
-    gaps: Gaps,
-    grace_period: GracePeriod,
+    needless_elections: u64,
+    leader_changes: u64,
+    leaderless_gaps: GapTracker,
+    grace_period: ElectionGracePeriod,
     /// Whether there is no leader and the last one was lost during a failure.
     lost_leader_to_failure: bool,
 }
 
-impl Default for Elections {
-    fn default() -> Elections {
-        Elections {
-            leadership: Leadership::default(),
-            elections: 0,
+impl Default for ElectionMetrics {
+    fn default() -> ElectionMetrics {
+        ElectionMetrics {
+            leadership: LeadershipTracker::default(),
+            terms_started: 0,
             reelections: 0,
-            needless: 0,
-            changes: 0,
-            gaps: Gaps::default(),
-            grace_period: GracePeriod::new(GracePeriod::DEFAULT),
+            needless_elections: 0,
+            leader_changes: 0,
+            leaderless_gaps: GapTracker::default(),
+            grace_period: ElectionGracePeriod::new(ElectionGracePeriod::DEFAULT_DURATION),
             lost_leader_to_failure: false,
         }
     }
 }
 
-impl Elections {
+impl ElectionMetrics {
     /// Records whether there is a leader from time `at` on. `disturbed` is whether a failure is
     /// active or recent.
-    fn update_leader(&mut self, at: Time, has_leader: bool, disturbed: bool) {
-        let just_lost = !has_leader && !self.gaps.is_open();
-        self.gaps.update(at, has_leader);
+    fn record_leader_presence(&mut self, at: Time, has_leader: bool, disturbed: bool) {
+        let just_lost = !has_leader && !self.leaderless_gaps.is_open();
+        self.leaderless_gaps.update(at, has_leader);
         self.lost_leader_to_failure =
             !has_leader && if just_lost { disturbed } else { self.lost_leader_to_failure };
     }
 
-    fn tally(&mut self, transition: &Transition, disturbed: bool) {
-        self.elections += u64::from(transition.term_began);
+    fn count_transition(&mut self, transition: &LeadershipTransition, disturbed: bool) {
+        self.terms_started += u64::from(transition.term_began);
         self.reelections += u64::from(transition.term_began && transition.had_leader);
-        self.needless += u64::from(transition.is_unrequested_reelection() && !disturbed);
-        self.changes += u64::from(transition.leader_changed);
+        self.needless_elections += u64::from(transition.is_unrequested_reelection() && !disturbed);
+        self.leader_changes += u64::from(transition.leader_changed);
     }
 }
 
-impl Check for Elections {
+impl Check for ElectionMetrics {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        self.grace_period.record(fact);
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        self.grace_period.restart_if_disturbed(fact);
         let Some(transition) = self.leadership.record(fact) else { return Ok(()) };
-        let disturbed = view.disturbed() || self.grace_period.quiet_time(fact.at).is_none();
-        self.tally(&transition, disturbed || self.lost_leader_to_failure);
-        self.update_leader(fact.at, self.leadership.has_kept_leaders(view), disturbed);
+        let disturbed = view.is_any_node_unavailable()
+            || self.grace_period.time_since_disturbance(fact.at).is_none();
+        self.count_transition(&transition, disturbed || self.lost_leader_to_failure);
+        self.record_leader_presence(
+            fact.at,
+            self.leadership.all_led_groups_have_leader(view),
+            disturbed,
+        );
         Ok(())
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let (total, longest) = self.gaps.until(view.now());
-        let count = |name, value| Measure { name, value, unit: Unit::Count };
-        let time = |name, value| Measure { name, value, unit: Unit::Time };
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
+        let (total, longest) = self.leaderless_gaps.total_and_longest(view.now());
+        let count = |name, value| Measure { name, value, unit: MetricUnit::Count };
+        let time = |name, value| Measure { name, value, unit: MetricUnit::Time };
         vec![
-            count("needless_elections", self.needless),
-            count("elections", self.elections),
+            count("needless_elections", self.needless_elections),
+            count("elections", self.terms_started),
             count("reelections", self.reelections),
-            count("leader_changes", self.changes),
+            count("leader_changes", self.leader_changes),
             time("no_leader_total", total),
             time("no_leader_max", longest),
         ]
@@ -344,67 +350,77 @@ impl Check for Elections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::configs::Config;
+    use crate::raft::configs::MembershipConfig;
 
     /// Whether a group of three nodes has a leader while the `isolated` nodes are partitioned off.
-    fn has_leader_despite(group: &Group, isolated: &[usize]) -> bool {
+    fn has_leader_with_isolated(group: &GroupLeadership, isolated: &[usize]) -> bool {
         group.has_leader(3, |a, b| a == b || !isolated.contains(&a) && !isolated.contains(&b))
     }
 
     #[test]
     fn leader_needs_majority_without_later_term() {
-        let mut group = Group::default();
+        let mut group = GroupLeadership::default();
         group.set_role(0, "leader", 1);
         group.set_role(1, "candidate", 2);
-        assert!(has_leader_despite(&group, &[]), "no other node has seen the new term");
+        assert!(has_leader_with_isolated(&group, &[]), "no other node has seen the new term");
         assert!(
-            has_leader_despite(&group, &[1]),
+            has_leader_with_isolated(&group, &[1]),
             "a partitioned candidate does not affect the leader"
         );
-        assert!(!has_leader_despite(&group, &[2]));
+        assert!(!has_leader_with_isolated(&group, &[2]));
         group.set_role(2, "follower", 2);
-        assert!(!has_leader_despite(&group, &[]), "a majority has seen the later term");
-        group.states.remove(&1);
-        assert!(has_leader_despite(&group, &[]), "a node that has just booted has no term");
+        assert!(!has_leader_with_isolated(&group, &[]), "a majority has seen the later term");
+        group.roles_by_host.remove(&1);
+        assert!(has_leader_with_isolated(&group, &[]), "a node that has just booted has no term");
     }
 
     #[test]
     fn leader_needs_quorum_of_both_halves_and_no_learners() {
-        let mut group = Group::default();
+        let mut group = GroupLeadership::default();
         group.set_role(0, "leader", 3);
-        let config = |index, voters, outgoing| Config { index, voters, outgoing, learners: 0b100 };
-        group.configs.record(0, config(1, 0b011, 0));
-        assert!(has_leader_despite(&group, &[2]), "a learner is not needed");
-        assert!(!has_leader_despite(&group, &[1]), "a learner does not count");
+        let config = |log_index, voter_mask, outgoing_voter_mask| MembershipConfig {
+            log_index,
+            voter_mask,
+            outgoing_voter_mask,
+            learner_mask: 0b100,
+        };
+        group.membership.record(0, config(1, 0b011, 0));
+        assert!(has_leader_with_isolated(&group, &[2]), "a learner is not needed");
+        assert!(!has_leader_with_isolated(&group, &[1]), "a learner does not count");
         group.set_role(2, "candidate", 9);
         assert!(
-            has_leader_despite(&group, &[]),
+            has_leader_with_isolated(&group, &[]),
             "a learner's later term does not affect the leader"
         );
-        group.configs.record(0, config(2, 0b110, 0b011));
-        assert!(!has_leader_despite(&group, &[]), "a voter of the new half has a later term");
+        group.membership.record(0, config(2, 0b110, 0b011));
+        assert!(!has_leader_with_isolated(&group, &[]), "a voter of the new half has a later term");
         group.set_role(2, "follower", 3);
         assert!(
-            has_leader_despite(&group, &[]),
+            has_leader_with_isolated(&group, &[]),
             "the leader counts until it leaves, although it is not in the new half"
         );
     }
 
     #[test]
     fn grace_period_follows_a_failure() {
-        let mut excuse = GracePeriod::new(1_000);
+        let mut excuse = ElectionGracePeriod::new(1_000);
         let crashed = KernelEvent::Crashed { tasks: 1 };
-        excuse.record(&Fact { at: 5_000, host: 0, boot: 1, event: &crashed });
-        assert_eq!(excuse.quiet_time(6_000), None);
-        assert_eq!(excuse.quiet_time(6_001), Some(1_001));
+        excuse.restart_if_disturbed(&ObservedEvent {
+            at: 5_000,
+            host: 0,
+            boot: 1,
+            event: &crashed,
+        });
+        assert_eq!(excuse.time_since_disturbance(6_000), None);
+        assert_eq!(excuse.time_since_disturbance(6_001), Some(1_001));
     }
 
     #[test]
     fn term_starts_once_and_only_another_node_is_a_leader_change() {
-        let mut group = Group::default();
+        let mut group = GroupLeadership::default();
         assert!(group.set_role(0, "candidate", 1).term_began);
         assert!(!group.set_role(1, "candidate", 1).term_began);
-        assert_eq!(group.set_role(0, "leader", 1), Transition::default());
+        assert_eq!(group.set_role(0, "leader", 1), LeadershipTransition::default());
         assert!(group.set_role(1, "follower", 1).had_leader);
         assert!(group.set_role(1, "candidate", 2).term_began);
         assert!(group.set_role(1, "leader", 2).leader_changed);
@@ -413,38 +429,38 @@ mod tests {
 
     #[test]
     fn leader_without_majority_does_not_count() {
-        let mut group = Group::default();
-        assert!(!has_leader_despite(&group, &[]));
+        let mut group = GroupLeadership::default();
+        assert!(!has_leader_with_isolated(&group, &[]));
         group.set_role(0, "leader", 1);
-        assert!(has_leader_despite(&group, &[]));
-        assert!(!has_leader_despite(&group, &[0]));
+        assert!(has_leader_with_isolated(&group, &[]));
+        assert!(!has_leader_with_isolated(&group, &[0]));
         group.set_role(1, "leader", 2);
         group.set_role(2, "follower", 2);
-        assert!(has_leader_despite(&group, &[0]), "the old leader has not noticed yet");
-        assert!(!has_leader_despite(&group, &[1]));
+        assert!(has_leader_with_isolated(&group, &[0]), "the old leader has not noticed yet");
+        assert!(!has_leader_with_isolated(&group, &[1]));
     }
 
     #[test]
     fn terminated_node_is_not_leader() {
         for event in [KernelEvent::Crashed { tasks: 3 }, KernelEvent::OutOfMemory { held: 9 }] {
-            let mut leadership = Leadership::default();
+            let mut leadership = LeadershipTracker::default();
             leadership.groups.entry(1).or_default().set_role(4, "leader", 2);
-            leadership.record(&Fact { at: 5, host: 4, boot: 1, event: &event });
+            leadership.record(&ObservedEvent { at: 5, host: 4, boot: 1, event: &event });
             assert!(!leadership.groups[&1].has_leader(5, |_, _| true));
         }
     }
 
     #[test]
     fn election_is_needless_only_after_first_leader_and_without_fault() {
-        let mut check = Elections::default();
-        let first = Transition { term_began: true, ..Transition::default() };
-        let later = Transition { had_leader: true, ..first };
-        check.tally(&first, false);
-        check.tally(&later, true);
-        assert_eq!((check.elections, check.reelections, check.needless), (2, 1, 0));
-        check.tally(&later, false);
-        check.tally(&Transition::default(), false);
-        assert_eq!((check.elections, check.needless), (3, 1));
+        let mut check = ElectionMetrics::default();
+        let first = LeadershipTransition { term_began: true, ..LeadershipTransition::default() };
+        let later = LeadershipTransition { had_leader: true, ..first };
+        check.count_transition(&first, false);
+        check.count_transition(&later, true);
+        assert_eq!((check.terms_started, check.reelections, check.needless_elections), (2, 1, 0));
+        check.count_transition(&later, false);
+        check.count_transition(&LeadershipTransition::default(), false);
+        assert_eq!((check.terms_started, check.needless_elections), (3, 1));
     }
 
     #[test]
@@ -452,11 +468,12 @@ mod tests {
         let transfer = RaftEvent::TransferStarted { group: 1, term: 3, to: 2 };
         let candidate = |term| RaftEvent::Candidate { group: 1, term };
         let needless = |host: usize, term| {
-            let mut leadership = Leadership::default();
+            let mut leadership = LeadershipTracker::default();
             leadership.groups.entry(1).or_default().set_role(0, "leader", 3);
-            leadership.record(&Fact { at: 5, host: 0, boot: 1, event: &transfer });
+            leadership.record(&ObservedEvent { at: 5, host: 0, boot: 1, event: &transfer });
             let event = candidate(term);
-            let transition = leadership.record(&Fact { at: 6, host, boot: 1, event: &event });
+            let transition =
+                leadership.record(&ObservedEvent { at: 6, host, boot: 1, event: &event });
             transition.expect("a term begins").is_unrequested_reelection()
         };
         assert!(!needless(1, 4));
@@ -466,24 +483,24 @@ mod tests {
 
     #[test]
     fn leader_lost_to_failure_excuses_elections_until_next_leader() {
-        let mut check = Elections::default();
-        check.update_leader(5, false, true);
-        check.update_leader(6, false, false);
+        let mut check = ElectionMetrics::default();
+        check.record_leader_presence(5, false, true);
+        check.record_leader_presence(6, false, false);
         assert!(check.lost_leader_to_failure);
-        check.update_leader(7, true, false);
-        check.update_leader(8, false, false);
-        check.update_leader(9, false, true);
+        check.record_leader_presence(7, true, false);
+        check.record_leader_presence(8, false, false);
+        check.record_leader_presence(9, false, true);
         assert!(!check.lost_leader_to_failure, "nothing had failed when the leader was lost");
     }
 
     #[test]
     fn gaps_include_the_one_in_progress() {
-        let mut gaps = Gaps::default();
+        let mut gaps = GapTracker::default();
         for (at, is_present) in [(5, true), (10, false), (12, false), (17, true), (30, false)] {
             gaps.update(at, is_present);
         }
-        assert_eq!(gaps.until(33), (10, 7));
-        assert_eq!(gaps.until(50), (27, 20));
+        assert_eq!(gaps.total_and_longest(33), (10, 7));
+        assert_eq!(gaps.total_and_longest(50), (27, 20));
     }
 
     #[test]

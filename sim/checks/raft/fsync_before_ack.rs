@@ -16,16 +16,16 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::{RaftEvent, wal_file};
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a node acknowledges a log entry only once it would survive a power loss",
-    without_argument::<FsyncBeforeAck>,
+    make_without_argument::<FsyncBeforeAck>,
 );
 
 #[derive(Default)]
@@ -34,55 +34,63 @@ struct FsyncBeforeAck {
     oldest_segments: BTreeMap<usize, u64>,
     /// The most recent segment and its file name, cached because there are thousands of
     /// acknowledgements but only tens of segments.
-    cached_file: Option<(u64, String)>,
+    cached_segment_name: Option<(u64, String)>,
 }
 
 /// An acknowledgement of a log entry, with the entry's end offset in its WAL segment.
-struct Ack {
+struct LogEntryAck {
     group: u32,
     index: u64,
-    to: u64,
-    segment: u64,
-    end: u64,
+    recipient: u64,
+    wal_segment: u64,
+    wal_end_offset: u64,
 }
 
 impl FsyncBeforeAck {
     fn check_ack(
         &mut self,
         host: usize,
-        ack: &Ack,
+        ack: &LogEntryAck,
         durable: impl Fn(&str) -> u64,
     ) -> Result<(), Finding> {
-        if self.oldest_segments.get(&host).is_some_and(|oldest| ack.segment < *oldest) {
+        if self.oldest_segments.get(&host).is_some_and(|oldest| ack.wal_segment < *oldest) {
             return Ok(());
         }
-        let cached = self.cached_file.take().filter(|(segment, _)| *segment == ack.segment);
-        let (_, file) =
-            self.cached_file.insert(cached.unwrap_or_else(|| (ack.segment, wal_file(ack.segment))));
-        let missing = ack.end.saturating_sub(durable(file));
+        let cached =
+            self.cached_segment_name.take().filter(|(segment, _)| *segment == ack.wal_segment);
+        let (_, file) = self
+            .cached_segment_name
+            .insert(cached.unwrap_or_else(|| (ack.wal_segment, wal_file(ack.wal_segment))));
+        let missing = ack.wal_end_offset.saturating_sub(durable(file));
         if missing == 0 {
             return Ok(());
         }
-        let Ack { group, index, to, .. } = ack;
+        let LogEntryAck { group, index, recipient: to, .. } = ack;
         let name = node_name(host);
-        let group = of_group(*group);
+        let group = format_group_suffix(*group);
         let text = format!(
             "{name} acknowledged entry {index}{group} to n{to} while {missing} bytes of {file} \
              up to that entry were not durable"
         );
-        Err(Finding::at(host, text))
+        Err(Finding::on_host(host, text))
     }
 }
 
 impl Check for FsyncBeforeAck {
     hears!(RaftEvent; no Appended, Committed, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::AppendAcked { group, index, to, wal_segment, wal_end, .. }) => {
                 let segment = *wal_segment;
-                let end = *wal_end;
-                let ack = Ack { group: *group, index: *index, to: *to, segment, end };
+                let wal_end_offset = *wal_end;
+                let ack = LogEntryAck {
+                    group: *group,
+                    index: *index,
+                    recipient: *to,
+                    wal_segment: segment,
+                    wal_end_offset,
+                };
                 self.check_ack(fact.host, &ack, |file| view.durable_len(fact.host, file))
             }
             Some(RaftEvent::Compacted { first, .. }) => {
@@ -98,18 +106,21 @@ impl Check for FsyncBeforeAck {
 mod tests {
     use super::*;
 
-    const ACK: Ack = Ack { group: 0, index: 17, to: 1, segment: 2, end: 400 };
+    const SAMPLE_ACK: LogEntryAck =
+        LogEntryAck { group: 0, index: 17, recipient: 1, wal_segment: 2, wal_end_offset: 400 };
 
     #[test]
     fn durable_entries_may_be_acknowledged() {
         let mut check = FsyncBeforeAck::default();
-        check.check_ack(1, &ACK, |_| 400).unwrap();
-        check.check_ack(1, &ACK, |file| if file == "wal/00000002" { 900 } else { 0 }).unwrap();
+        check.check_ack(1, &SAMPLE_ACK, |_| 400).unwrap();
+        check
+            .check_ack(1, &SAMPLE_ACK, |file| if file == "wal/00000002" { 900 } else { 0 })
+            .unwrap();
     }
 
     #[test]
     fn acknowledging_entry_that_is_not_durable_fails() {
-        let finding = FsyncBeforeAck::default().check_ack(1, &ACK, |_| 304).unwrap_err();
+        let finding = FsyncBeforeAck::default().check_ack(1, &SAMPLE_ACK, |_| 304).unwrap_err();
         assert_eq!(
             finding.text,
             "n2 acknowledged entry 17 to n1 while 96 bytes of wal/00000002 up to that entry were \
@@ -121,7 +132,7 @@ mod tests {
     fn segment_replaced_by_snapshot_is_not_checked() {
         let mut check = FsyncBeforeAck::default();
         check.oldest_segments.insert(1, 3);
-        check.check_ack(1, &ACK, |_| 0).unwrap();
-        assert!(check.check_ack(0, &ACK, |_| 0).is_err());
+        check.check_ack(1, &SAMPLE_ACK, |_| 0).unwrap();
+        assert!(check.check_ack(0, &SAMPLE_ACK, |_| 0).is_err());
     }
 }

@@ -9,50 +9,50 @@
 
 use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always;
+use crate::common::entry::always_check;
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "the data that a node has queued for one peer never exceeds the size in parentheses",
-    make,
+    make_check,
 );
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `in_flight_bounded(9MB)`";
-    let limit = parse_size(argument.ok_or(format!("a size is required, {example}"))?)?;
-    if limit.0 == 0 {
+    let max_size = parse_size(argument.ok_or(format!("a size is required, {example}"))?)?;
+    if max_size.0 == 0 {
         return Err(format!("the size must be greater than 0, {example}"));
     }
-    Ok(Box::new(InFlightBounded { limit }))
+    Ok(Box::new(PeerQueueBounded { max_size }))
 }
 
-struct InFlightBounded {
-    limit: Size,
+struct PeerQueueBounded {
+    max_size: Size,
 }
 
-impl InFlightBounded {
-    fn verify(&self, fact: &Fact<'_>) -> Result<(), Finding> {
+impl PeerQueueBounded {
+    fn check_queue_size(&self, fact: &ObservedEvent<'_>) -> Result<(), Finding> {
         match fact.get() {
-            Some(RaftEvent::QueueGrew { to, bytes, .. }) if *bytes > self.limit.0 => {
+            Some(RaftEvent::QueueGrew { to, bytes, .. }) if *bytes > self.max_size.0 => {
                 let name = node_name(fact.host);
-                let limit = show_size(self.limit);
+                let limit = show_size(self.max_size);
                 let text =
                     format!("{bytes} bytes are queued in {name} for n{to}; the limit is {limit}");
-                Err(Finding::at(fact.host, text))
+                Err(Finding::on_host(fact.host, text))
             }
             _ => Ok(()),
         }
     }
 }
 
-impl Check for InFlightBounded {
+impl Check for PeerQueueBounded {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        self.verify(fact)
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.check_queue_size(fact)
     }
 }
 
@@ -62,17 +62,19 @@ mod tests {
 
     #[test]
     fn argument_must_be_a_positive_size_with_unit() {
-        assert!(make(Some("9MB")).is_ok());
-        assert!(make(None).err().expect("refused").contains("in_flight_bounded(9MB)"));
-        assert!(make(Some("9")).is_err() && make(Some("0B")).is_err());
+        assert!(make_check(Some("9MB")).is_ok());
+        assert!(make_check(None).err().expect("refused").contains("in_flight_bounded(9MB)"));
+        assert!(make_check(Some("9")).is_err() && make_check(Some("0B")).is_err());
     }
 
     #[test]
     fn queue_may_reach_but_not_exceed_limit() {
-        let check = InFlightBounded { limit: Size(2_000_000) };
+        let check = PeerQueueBounded { max_size: Size(2_000_000) };
         let judge = |bytes| {
             let event = RaftEvent::QueueGrew { group: 0, to: 4, bytes };
-            check.verify(&Fact { at: 1, host: 0, boot: 1, event: &event }).map_err(|f| f.text)
+            check
+                .check_queue_size(&ObservedEvent { at: 1, host: 0, boot: 1, event: &event })
+                .map_err(|f| f.text)
         };
         assert_eq!(judge(2_000_000), Ok(()));
         assert_eq!(

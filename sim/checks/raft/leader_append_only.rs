@@ -10,23 +10,23 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a leader never overwrites or deletes entries of its own log",
-    without_argument::<LeaderAppendOnly>,
+    make_without_argument::<LeaderAppendOnly>,
 );
 
 /// A current leader's term and last log index.
 struct LeaderLog {
     term: u64,
-    last: u64,
+    last_index: u64,
 }
 
 #[derive(Default)]
@@ -35,11 +35,11 @@ struct LeaderAppendOnly {
 }
 
 impl LeaderAppendOnly {
-    fn record(&mut self, host: usize, event: &RaftEvent) -> Result<(), Finding> {
+    fn check_event(&mut self, host: usize, event: &RaftEvent) -> Result<(), Finding> {
         let key = (host, event.group());
         match *event {
             RaftEvent::Leader { term, last_index: last, .. } => {
-                self.leaders.insert(key, LeaderLog { term, last });
+                self.leaders.insert(key, LeaderLog { term, last_index: last });
             }
             RaftEvent::Follower { .. }
             | RaftEvent::Candidate { .. }
@@ -48,27 +48,27 @@ impl LeaderAppendOnly {
             }
             RaftEvent::Appended { group, first, last, .. } => {
                 let Some(log) = self.leaders.get_mut(&key) else { return Ok(()) };
-                let LeaderLog { term, last: previous_last } = *log;
+                let LeaderLog { term, last_index: previous_last } = *log;
                 if first != previous_last + 1 {
                     let n = node_name(host);
-                    let group = of_group(group);
+                    let group = format_group_suffix(group);
                     let text = format!(
                         "{n}, leader of term {term}{group} with last index {previous_last}, wrote entries \
                          {first} to {last}"
                     );
-                    return Err(Finding::at(host, text));
+                    return Err(Finding::on_host(host, text));
                 }
-                log.last = last;
+                log.last_index = last;
             }
             RaftEvent::SnapshotInstalled { group, index, .. } => {
-                let beyond = self.leaders.get(&key).filter(|log| index > log.last);
+                let beyond = self.leaders.get(&key).filter(|log| index > log.last_index);
                 let Some(LeaderLog { term, .. }) = beyond else { return Ok(()) };
                 let n = node_name(host);
-                let group = of_group(group);
+                let group = format_group_suffix(group);
                 let text = format!(
                     "{n}, leader of term {term}{group}, installed a snapshot at index {index}"
                 );
-                return Err(Finding::at(host, text));
+                return Err(Finding::on_host(host, text));
             }
             _ => {}
         }
@@ -79,9 +79,9 @@ impl LeaderAppendOnly {
 impl Check for LeaderAppendOnly {
     hears!(KernelEvent, RaftEvent; no AppendAcked, Committed, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            return self.record(fact.host, event);
+            return self.check_event(fact.host, event);
         }
         if termination_cause(fact).is_some() {
             self.leaders.retain(|(host, _), _| *host != fact.host);
@@ -94,47 +94,49 @@ impl Check for LeaderAppendOnly {
 mod tests {
     use super::*;
 
-    fn elected(last_index: u64) -> RaftEvent {
+    fn elected_event(last_index: u64) -> RaftEvent {
         RaftEvent::Leader { group: 1, term: 3, last_index, last_term: 2, chain: 0 }
     }
 
-    fn appended(first: u64, last: u64) -> RaftEvent {
+    fn appended_event(first: u64, last: u64) -> RaftEvent {
         RaftEvent::Appended { group: 1, first, last, term_last: 3, chain_last: 0 }
     }
 
     #[test]
     fn leader_must_append_at_end_of_log() {
         let mut check = LeaderAppendOnly::default();
-        check.record(0, &elected(7)).unwrap();
-        check.record(0, &appended(8, 9)).unwrap();
-        check.record(0, &appended(10, 10)).unwrap();
-        check.record(1, &appended(3, 4)).unwrap();
-        let finding = check.record(0, &appended(10, 11)).unwrap_err();
+        check.check_event(0, &elected_event(7)).unwrap();
+        check.check_event(0, &appended_event(8, 9)).unwrap();
+        check.check_event(0, &appended_event(10, 10)).unwrap();
+        check.check_event(1, &appended_event(3, 4)).unwrap();
+        let finding = check.check_event(0, &appended_event(10, 11)).unwrap_err();
         assert_eq!(finding.text, "n1, leader of term 3 with last index 10, wrote entries 10 to 11");
     }
 
     #[test]
     fn append_with_gap_fails() {
         let mut check = LeaderAppendOnly::default();
-        check.record(0, &elected(7)).unwrap();
-        assert!(check.record(0, &appended(9, 9)).is_err());
+        check.check_event(0, &elected_event(7)).unwrap();
+        assert!(check.check_event(0, &appended_event(9, 9)).is_err());
     }
 
     #[test]
     fn only_followers_may_replace_entries() {
         let mut check = LeaderAppendOnly::default();
-        check.record(0, &elected(7)).unwrap();
-        check.record(0, &RaftEvent::Follower { group: 1, term: 4, leader: 2 }).unwrap();
-        check.record(0, &appended(5, 5)).unwrap();
+        check.check_event(0, &elected_event(7)).unwrap();
+        check.check_event(0, &RaftEvent::Follower { group: 1, term: 4, leader: 2 }).unwrap();
+        check.check_event(0, &appended_event(5, 5)).unwrap();
         let snapshot =
             RaftEvent::SnapshotInstalled { group: 1, index: 9, term: 4, chain: 0, state_hash: 0 };
-        check.record(0, &snapshot).unwrap();
-        check.record(0, &elected(9)).unwrap();
-        check.record(0, &snapshot).expect("a lagging state machine may install the snapshot now");
-        check.record(0, &elected(8)).unwrap();
+        check.check_event(0, &snapshot).unwrap();
+        check.check_event(0, &elected_event(9)).unwrap();
+        check
+            .check_event(0, &snapshot)
+            .expect("a lagging state machine may install the snapshot now");
+        check.check_event(0, &elected_event(8)).unwrap();
         assert!(
             check
-                .record(0, &snapshot)
+                .check_event(0, &snapshot)
                 .unwrap_err()
                 .text
                 .contains("installed a snapshot at index 9")

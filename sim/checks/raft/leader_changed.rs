@@ -7,16 +7,17 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes;
-use crate::raft::counter::count_events;
+use crate::common::entry::sometimes_check;
+use crate::raft::counter::raft_event_counter;
 
-pub const WORD: CheckDefinition =
-    sometimes("another node became the leader", |a| count_events(a, matcher()));
+pub const DEFINITION: CheckDefinition = sometimes_check("another node became the leader", |a| {
+    raft_event_counter(a, leader_change_predicate())
+});
 
-fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
+fn leader_change_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     let mut leaders = BTreeMap::new();
     move |fact| {
         let Some(RaftEvent::Leader { group, .. }) = fact.get() else { return false };
@@ -27,7 +28,7 @@ fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn only_a_different_node_counts_as_change() {
@@ -35,7 +36,13 @@ mod tests {
             |group| RaftEvent::Leader { group, term: 1, last_index: 0, last_term: 0, chain: 0 };
         let one = elected(0);
         let other = elected(1);
-        assert_eq!(count(matcher(), &[(1, &one), (1, &one), (2, &other)]), 0);
-        assert_eq!(count(matcher(), &[(1, &one), (2, &other), (2, &one)]), 1);
+        assert_eq!(
+            count_matching_events(leader_change_predicate(), &[(1, &one), (1, &one), (2, &other)]),
+            0
+        );
+        assert_eq!(
+            count_matching_events(leader_change_predicate(), &[(1, &one), (2, &other), (2, &one)]),
+            1
+        );
     }
 }

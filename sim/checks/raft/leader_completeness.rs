@@ -10,17 +10,17 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
-use crate::raft::log_matching::Window;
+use crate::raft::group::format_group_suffix;
+use crate::raft::log_matching::LogIndexWindow;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a new leader's log contains every entry that was committed in earlier terms",
-    without_argument::<LeaderCompleteness>,
+    make_without_argument::<LeaderCompleteness>,
 );
 
 /// A log entry's index, term and chain hash.
@@ -28,40 +28,45 @@ pub const WORD: CheckDefinition = always(
 struct LogPosition {
     index: u64,
     term: u64,
-    chain: u64,
+    chain_hash: u64,
 }
 
 #[derive(Default)]
-struct Group {
+struct GroupCommitHistory {
     /// Each node's current term.
-    terms: BTreeMap<usize, u64>,
+    term_by_host: BTreeMap<usize, u64>,
     /// The highest commit that was learned in each term.
-    commits: BTreeMap<u64, LogPosition>,
+    highest_commit_by_term: BTreeMap<u64, LogPosition>,
     /// For each committed index, the earliest term in which it was known to be committed, and its
     /// chain hash.
-    chains: Window<(u64, u64)>,
+    term_and_hash_by_index: LogIndexWindow<(u64, u64)>,
     /// For each term, its leader and the end of the leader's log when it was elected.
-    leaders: BTreeMap<u64, (usize, LogPosition)>,
+    leader_by_term: BTreeMap<u64, (usize, LogPosition)>,
 }
 
 /// The commits and leaders of each group.
 #[derive(Default)]
 struct LeaderCompleteness {
-    groups: BTreeMap<u32, Group>,
+    groups: BTreeMap<u32, GroupCommitHistory>,
 }
 
-fn missing_entry(group: u32, (host, term): (usize, u64), problem: &str, index: u64) -> Finding {
+fn missing_entry_finding(
+    group: u32,
+    (host, term): (usize, u64),
+    problem: &str,
+    index: u64,
+) -> Finding {
     let leader = node_name(host);
-    let group = of_group(group);
+    let group = format_group_suffix(group);
     let text = format!(
         "{leader}, the leader of term {term}{group}, {problem} the committed entry {index}"
     );
-    Finding::at(host, text)
+    Finding::on_host(host, text)
 }
 
 /// Checks that a leader whose log ends at `log` can contain `commit`, an entry committed in an
 /// earlier term.
-fn verify(
+fn check_leader_has_commit(
     group: u32,
     leader: (usize, u64),
     log: LogPosition,
@@ -69,35 +74,40 @@ fn verify(
 ) -> Result<(), Finding> {
     if log.index < commit.index {
         let what = format!("has last index {} and lacks", log.index);
-        return Err(missing_entry(group, leader, &what, commit.index));
+        return Err(missing_entry_finding(group, leader, &what, commit.index));
     }
-    if log.term < commit.term || (log.index == commit.index && log.chain != commit.chain) {
-        return Err(missing_entry(group, leader, "has an entry that differs from", commit.index));
+    if log.term < commit.term || (log.index == commit.index && log.chain_hash != commit.chain_hash)
+    {
+        return Err(missing_entry_finding(
+            group,
+            leader,
+            "has an entry that differs from",
+            commit.index,
+        ));
     }
     Ok(())
 }
 
 impl LeaderCompleteness {
-    fn group(&mut self, group: u32) -> &mut Group {
+    fn group_mut(&mut self, group: u32) -> &mut GroupCommitHistory {
         self.groups.entry(group).or_default()
     }
 
     fn on_commit(&mut self, group: u32, host: usize, commit: LogPosition) -> Result<(), Finding> {
-        let state = self.group(group);
-        let learned = state.terms.get(&host).copied().unwrap_or(u64::MAX);
-        if let Some(slot) = state.chains.slot(commit.index) {
-            let (at, _) = slot.get_or_insert((learned, commit.chain));
+        let state = self.group_mut(group);
+        let learned = state.term_by_host.get(&host).copied().unwrap_or(u64::MAX);
+        if let Some(slot) = state.term_and_hash_by_index.slide_to_slot(commit.index) {
+            let (at, _) = slot.get_or_insert((learned, commit.chain_hash));
             *at = learned.min(*at);
         }
-        let newest = state.commits.entry(learned).or_insert(commit);
+        let newest = state.highest_commit_by_term.entry(learned).or_insert(commit);
         if newest.index < commit.index {
             *newest = commit;
         }
         let after = learned.saturating_add(1);
-        state
-            .leaders
-            .range(after..)
-            .try_for_each(|(term, (leader, log))| verify(group, (*leader, *term), *log, commit))
+        state.leader_by_term.range(after..).try_for_each(|(term, (leader, log))| {
+            check_leader_has_commit(group, (*leader, *term), *log, commit)
+        })
     }
 
     fn on_elected(
@@ -107,18 +117,23 @@ impl LeaderCompleteness {
         log: LogPosition,
     ) -> Result<(), Finding> {
         let (host, term) = leader;
-        let state = self.group(group);
-        state.terms.insert(host, term);
-        state.leaders.insert(term, (host, log));
-        if let Some((learned, chain)) = state.chains.get(log.index)
+        let state = self.group_mut(group);
+        state.term_by_host.insert(host, term);
+        state.leader_by_term.insert(term, (host, log));
+        if let Some((learned, chain)) = state.term_and_hash_by_index.get(log.index)
             && *learned < term
-            && *chain != log.chain
+            && *chain != log.chain_hash
         {
-            return Err(missing_entry(group, leader, "has an entry that differs from", log.index));
+            return Err(missing_entry_finding(
+                group,
+                leader,
+                "has an entry that differs from",
+                log.index,
+            ));
         }
-        let commits = state.commits.range(..term).map(|(_, mark)| *mark);
+        let commits = state.highest_commit_by_term.range(..term).map(|(_, mark)| *mark);
         match commits.max_by_key(|mark| mark.index) {
-            Some(newest) => verify(group, leader, log, newest),
+            Some(newest) => check_leader_has_commit(group, leader, log, newest),
             None => Ok(()),
         }
     }
@@ -127,20 +142,20 @@ impl LeaderCompleteness {
 impl Check for LeaderCompleteness {
     hears!(RaftEvent; no Appended, AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::Recovered { group, term, .. })
             | Some(RaftEvent::Candidate { group, term })
             | Some(RaftEvent::Follower { group, term, .. }) => {
-                self.group(*group).terms.insert(fact.host, *term);
+                self.group_mut(*group).term_by_host.insert(fact.host, *term);
                 Ok(())
             }
             Some(RaftEvent::Leader { group, term, last_index, last_term, chain }) => {
-                let log = LogPosition { index: *last_index, term: *last_term, chain: *chain };
+                let log = LogPosition { index: *last_index, term: *last_term, chain_hash: *chain };
                 self.on_elected(*group, (fact.host, *term), log)
             }
             Some(RaftEvent::Committed { group, index, term, chain }) => {
-                let commit = LogPosition { index: *index, term: *term, chain: *chain };
+                let commit = LogPosition { index: *index, term: *term, chain_hash: *chain };
                 self.on_commit(*group, fact.host, commit)
             }
             _ => Ok(()),
@@ -152,49 +167,50 @@ impl Check for LeaderCompleteness {
 mod tests {
     use super::*;
 
-    fn position(index: u64, term: u64, chain: u64) -> LogPosition {
-        LogPosition { index, term, chain }
+    fn log_position(index: u64, term: u64, chain_hash: u64) -> LogPosition {
+        LogPosition { index, term, chain_hash }
     }
 
     /// Returns a check in which n1 was leader of term 2 and committed index 10.
-    fn after_term_two() -> LeaderCompleteness {
+    fn check_after_term_two() -> LeaderCompleteness {
         let mut check = LeaderCompleteness::default();
-        check.on_elected(0, (0, 2), position(4, 1, 40)).unwrap();
-        check.on_commit(0, 0, position(10, 2, 100)).unwrap();
+        check.on_elected(0, (0, 2), log_position(4, 1, 40)).unwrap();
+        check.on_commit(0, 0, log_position(10, 2, 100)).unwrap();
         check
     }
 
     #[test]
     fn leader_with_all_commits_passes() {
-        let mut check = after_term_two();
-        check.on_elected(0, (1, 3), position(10, 2, 100)).unwrap();
-        check.on_elected(0, (2, 4), position(12, 3, 120)).unwrap();
-        check.on_elected(1, (2, 4), position(0, 0, 0)).unwrap();
+        let mut check = check_after_term_two();
+        check.on_elected(0, (1, 3), log_position(10, 2, 100)).unwrap();
+        check.on_elected(0, (2, 4), log_position(12, 3, 120)).unwrap();
+        check.on_elected(1, (2, 4), log_position(0, 0, 0)).unwrap();
     }
 
     #[test]
     fn shorter_older_or_different_log_fails() {
-        let finding = after_term_two().on_elected(0, (1, 3), position(9, 2, 90)).unwrap_err();
+        let finding =
+            check_after_term_two().on_elected(0, (1, 3), log_position(9, 2, 90)).unwrap_err();
         let text = "n2, the leader of term 3, has last index 9 and lacks the committed entry 10";
         assert_eq!(finding.text, text);
-        assert!(after_term_two().on_elected(0, (1, 3), position(15, 1, 150)).is_err());
-        assert!(after_term_two().on_elected(0, (1, 3), position(10, 2, 101)).is_err());
+        assert!(check_after_term_two().on_elected(0, (1, 3), log_position(15, 1, 150)).is_err());
+        assert!(check_after_term_two().on_elected(0, (1, 3), log_position(10, 2, 101)).is_err());
     }
 
     #[test]
     fn winner_of_old_term_is_not_blamed_for_later_commits() {
         let mut check = LeaderCompleteness::default();
-        check.on_elected(0, (0, 5), position(4, 1, 40)).unwrap();
-        check.on_commit(0, 0, position(10, 5, 100)).unwrap();
-        check.on_elected(0, (1, 4), position(4, 1, 40)).unwrap();
+        check.on_elected(0, (0, 5), log_position(4, 1, 40)).unwrap();
+        check.on_commit(0, 0, log_position(10, 5, 100)).unwrap();
+        check.on_elected(0, (1, 4), log_position(4, 1, 40)).unwrap();
     }
 
     #[test]
     fn commit_learned_late_is_checked_against_later_leaders() {
         let mut check = LeaderCompleteness::default();
-        check.on_elected(0, (0, 2), position(4, 1, 40)).unwrap();
-        check.on_elected(0, (1, 3), position(4, 1, 40)).unwrap();
-        let finding = check.on_commit(0, 0, position(10, 2, 100)).unwrap_err();
+        check.on_elected(0, (0, 2), log_position(4, 1, 40)).unwrap();
+        check.on_elected(0, (1, 3), log_position(4, 1, 40)).unwrap();
+        let finding = check.on_commit(0, 0, log_position(10, 2, 100)).unwrap_err();
         assert_eq!(finding.hosts, [1]);
     }
 }

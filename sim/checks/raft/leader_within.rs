@@ -8,83 +8,87 @@
 
 use std::time::Duration;
 
-use host::unit::{millis, nanos, parse_duration, show};
+use host::unit::{nanos, parse_duration, show_duration, show_millis};
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, LivenessStatus, View};
+use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::eventually;
+use crate::common::entry::eventually_check;
 use crate::common::phase::starts_phase;
-use crate::raft::elections::{Group, Leadership};
+use crate::raft::elections::{GroupLeadership, LeadershipTracker};
 
-pub const WORD: CheckDefinition = eventually(
+pub const DEFINITION: CheckDefinition = eventually_check(
     "after all faults are healed, there is a leader within the time in parentheses",
-    make,
+    make_check,
 );
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let text = argument.ok_or("a duration is required, for example `leader_within(5s)`")?;
     let within = parse_duration(text)?;
     if within.is_zero() {
         return Err("the duration must be greater than 0, for example `leader_within(5s)`".into());
     }
-    Ok(Box::new(LeaderWithin { leadership: Leadership::default(), wait: Wait::new(within) }))
+    Ok(Box::new(LeaderWithin {
+        leadership: LeadershipTracker::default(),
+        wait: LeaderWait::new(within),
+    }))
 }
 
 /// Tracks the time from the heal until there is a leader.
-struct Wait {
-    within: Time,
+struct LeaderWait {
+    time_limit: Time,
     healed_at: Option<Time>,
-    leader_at: Option<Time>,
+    leader_found_at: Option<Time>,
 }
 
-impl Wait {
-    fn new(within: Duration) -> Wait {
-        Wait { within: nanos(within), healed_at: None, leader_at: None }
+impl LeaderWait {
+    fn new(within: Duration) -> LeaderWait {
+        LeaderWait { time_limit: nanos(within), healed_at: None, leader_found_at: None }
     }
 
     fn update(&mut self, at: Time, has_leader: bool) {
         if self.healed_at.is_some() && has_leader {
-            self.leader_at.get_or_insert(at);
+            self.leader_found_at.get_or_insert(at);
         }
     }
 
     /// Returns a hint to raise `settle` if the wait ends at `now`, before the deadline. Otherwise
     /// returns an empty string.
     fn settle_hint(&self, now: Time) -> String {
-        if self.healed_at.is_none_or(|healed| now - healed >= self.within) {
+        if self.healed_at.is_none_or(|healed| now - healed >= self.time_limit) {
             return String::new();
         }
-        let within = show(Duration::from_nanos(self.within));
+        let within = show_duration(Duration::from_nanos(self.time_limit));
         format!("; `settle` ended the wait before {within} had passed, so raise it")
     }
 
     /// Returns the violation text if a leader was elected after the deadline.
-    fn late_message(&self) -> Option<String> {
-        let took = self.leader_at?.saturating_sub(self.healed_at?);
-        let within = show(Duration::from_nanos(self.within));
-        (took > self.within)
-            .then(|| format!("no leader within {within}; the election took {} ms", millis(took)))
+    fn late_election_message(&self) -> Option<String> {
+        let took = self.leader_found_at?.saturating_sub(self.healed_at?);
+        let within = show_duration(Duration::from_nanos(self.time_limit));
+        (took > self.time_limit).then(|| {
+            format!("no leader within {within}; the election took {} ms", show_millis(took))
+        })
     }
 }
 
 struct LeaderWithin {
-    leadership: Leadership,
-    wait: Wait,
+    leadership: LeadershipTracker,
+    wait: LeaderWait,
 }
 
 /// Describes a node's role and term.
-fn describe(group: Option<&Group>, host: usize) -> String {
-    match group.and_then(|g| g.states.get(&host)) {
+fn describe_role_and_term(group: Option<&GroupLeadership>, host: usize) -> String {
+    match group.and_then(|g| g.roles_by_host.get(&host)) {
         Some(state) => format!("{} term {}", state.role, state.term),
         None => "has not reported a role".into(),
     }
 }
 
 impl LeaderWithin {
-    fn no_leader_message(&self, view: &View<'_>) -> String {
+    fn no_leader_message(&self, view: &CheckView<'_>) -> String {
         let group = self.leadership.groups.values().next();
         let describe_node = |host: usize| {
             let what = if !view.live(host) {
@@ -92,11 +96,11 @@ impl LeaderWithin {
             } else if view.paused(host) {
                 "paused".to_string()
             } else {
-                describe(group, host)
+                describe_role_and_term(group, host)
             };
-            format!("{} {what}", view.name(host))
+            format!("{} {what}", view.host_name(host))
         };
-        let nodes: Vec<String> = (0..view.nodes()).map(describe_node).collect();
+        let nodes: Vec<String> = (0..view.node_count()).map(describe_node).collect();
         format!("no leader; {}{}", nodes.join(", "), self.wait.settle_hint(view.now()))
     }
 }
@@ -104,28 +108,28 @@ impl LeaderWithin {
 impl Check for LeaderWithin {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if starts_phase(fact, "heal") {
             self.wait.healed_at = Some(fact.at);
         }
         let matters = self.leadership.record(fact).is_some();
-        if matters && self.wait.healed_at.is_some() && self.wait.leader_at.is_none() {
-            self.wait.update(fact.at, self.leadership.has_leaders(view));
+        if matters && self.wait.healed_at.is_some() && self.wait.leader_found_at.is_none() {
+            self.wait.update(fact.at, self.leadership.all_groups_have_leader(view));
         }
         Ok(())
     }
 
-    fn standing(&self, view: &View<'_>) -> LivenessStatus {
-        match self.wait.late_message() {
+    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
+        match self.wait.late_election_message() {
             Some(late) => LivenessStatus::Awaits(late),
-            None if self.leadership.has_leaders(view) => LivenessStatus::Holds,
+            None if self.leadership.all_groups_have_leader(view) => LivenessStatus::Holds,
             None => LivenessStatus::Awaits(self.no_leader_message(view)),
         }
     }
 
     /// The cluster has recovered even if its leader was elected too late.
-    fn is_back(&self, view: &View<'_>) -> Option<bool> {
-        Some(self.leadership.has_leaders(view))
+    fn is_back(&self, view: &CheckView<'_>) -> Option<bool> {
+        Some(self.leadership.all_groups_have_leader(view))
     }
 }
 
@@ -135,43 +139,44 @@ mod tests {
 
     #[test]
     fn argument_must_be_a_positive_duration_with_unit() {
-        assert!(make(Some("5s")).is_ok());
-        assert!(make(None).err().expect("refused").contains("leader_within(5s)"));
-        assert!(make(Some("5")).err().expect("refused").contains("no unit"));
-        assert!(make(Some("0s")).is_err());
+        assert!(make_check(Some("5s")).is_ok());
+        assert!(make_check(None).err().expect("refused").contains("leader_within(5s)"));
+        assert!(make_check(Some("5")).err().expect("refused").contains("no unit"));
+        assert!(make_check(Some("0s")).is_err());
     }
 
     #[test]
     fn leader_elected_in_time_passes() {
-        let mut wait = Wait::new(Duration::from_nanos(100));
+        let mut wait = LeaderWait::new(Duration::from_nanos(100));
         wait.update(5, true);
-        assert_eq!(wait.leader_at, None, "a leader before the heal is ignored");
+        assert_eq!(wait.leader_found_at, None, "a leader before the heal is ignored");
         wait.healed_at = Some(1000);
         wait.update(1050, false);
         wait.update(1100, true);
         wait.update(5000, true);
-        assert_eq!((wait.leader_at, wait.late_message()), (Some(1100), None));
+        assert_eq!((wait.leader_found_at, wait.late_election_message()), (Some(1100), None));
     }
 
     #[test]
     fn leader_elected_too_late_fails() {
-        let mut wait = Wait::new(Duration::from_millis(1));
+        let mut wait = LeaderWait::new(Duration::from_millis(1));
         wait.healed_at = Some(0);
         wait.update(7_200_000, true);
         assert_eq!(
-            wait.late_message().expect("late"),
+            wait.late_election_message().expect("late"),
             "no leader within 1ms; the election took 7.200 ms"
         );
     }
 
     #[test]
     fn node_without_events_has_no_role() {
-        assert_eq!(describe(None, 0), "has not reported a role");
+        assert_eq!(describe_role_and_term(None, 0), "has not reported a role");
     }
 
     #[test]
     fn wait_that_ends_before_deadline_suggests_raising_settle() {
-        let wait = Wait { healed_at: Some(1000), ..Wait::new(Duration::from_nanos(100)) };
+        let wait =
+            LeaderWait { healed_at: Some(1000), ..LeaderWait::new(Duration::from_nanos(100)) };
         assert!(wait.settle_hint(1099).contains("`settle`"));
         assert_eq!(wait.settle_hint(1100), "");
     }

@@ -7,18 +7,18 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes;
-use crate::raft::counter::count_events;
+use crate::common::entry::sometimes_check;
+use crate::raft::counter::raft_event_counter;
 
-pub const WORD: CheckDefinition =
-    sometimes("a leader transferred leadership, and the target became the next leader", |a| {
-        count_events(a, matcher())
-    });
+pub const DEFINITION: CheckDefinition = sometimes_check(
+    "a leader transferred leadership, and the target became the next leader",
+    |a| raft_event_counter(a, transfer_done_predicate()),
+);
 
-fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
+fn transfer_done_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The term and target of each group's pending transfer.
     let mut transfers = BTreeMap::new();
     move |fact| match fact.get() {
@@ -37,7 +37,7 @@ fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn target_must_become_next_leader() {
@@ -45,14 +45,23 @@ mod tests {
         let elected =
             |term| RaftEvent::Leader { group: 1, term, last_index: 0, last_term: 0, chain: 0 };
         assert_eq!(
-            count(
-                matcher(),
+            count_matching_events(
+                transfer_done_predicate(),
                 &[(0, &transfer), (1, &elected(4)), (2, &elected(5)), (1, &elected(6))]
             ),
             1
         );
-        assert_eq!(count(matcher(), &[(0, &transfer), (2, &elected(4)), (1, &elected(5))]), 0);
-        assert_eq!(count(matcher(), &[(0, &transfer), (0, &elected(3))]), 0);
-        assert_eq!(count(matcher(), &[(1, &elected(4))]), 0);
+        assert_eq!(
+            count_matching_events(
+                transfer_done_predicate(),
+                &[(0, &transfer), (2, &elected(4)), (1, &elected(5))]
+            ),
+            0
+        );
+        assert_eq!(
+            count_matching_events(transfer_done_predicate(), &[(0, &transfer), (0, &elected(3))]),
+            0
+        );
+        assert_eq!(count_matching_events(transfer_done_predicate(), &[(1, &elected(4))]), 0);
     }
 }

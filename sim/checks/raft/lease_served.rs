@@ -5,29 +5,34 @@
 //! Events after the final fault do not count.
 
 use raft_driver::event::RaftEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes;
-use crate::raft::counter::count_events;
+use crate::common::entry::sometimes_check;
+use crate::raft::counter::raft_event_counter;
 
-pub const WORD: CheckDefinition =
-    sometimes("a leader served reads under its lease", |a| count_events(a, is_match));
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a leader served reads under its lease", |a| {
+        raft_event_counter(a, is_lease_read)
+    });
 
-fn is_match(fact: &Fact<'_>) -> bool {
+fn is_lease_read(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::LeaseRead { reads: 1.., .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn lease_reads_count_but_grants_do_not() {
         let held = RaftEvent::LeaseHeld { group: 1, term: 4, until_ns: 9 };
         let read = |reads| RaftEvent::LeaseRead { group: 1, term: 4, index: 7, reads };
-        assert_eq!(count(is_match, &[(0, &held), (0, &read(0))]), 0);
-        assert_eq!(count(is_match, &[(0, &held), (0, &read(3)), (1, &read(1))]), 2);
+        assert_eq!(count_matching_events(is_lease_read, &[(0, &held), (0, &read(0))]), 0);
+        assert_eq!(
+            count_matching_events(is_lease_read, &[(0, &held), (0, &read(3)), (1, &read(1))]),
+            2
+        );
     }
 }

@@ -12,44 +12,44 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 use crate::common::phase::starts_phase;
-use crate::raft::elections::Gaps;
-use crate::raft::group::PARTITIONS;
-use crate::raft::lease_exclusive::{Lease, Leases, true_expiry};
+use crate::raft::elections::GapTracker;
+use crate::raft::group::PARTITION_GROUP_ID_BASE;
+use crate::raft::lease_exclusive::{LeaseTracker, ReportedLease, expiry_in_virtual_time};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures leases, if there are any: lease_gap_max and lease_gap_total (longest and total \
      time without a valid lease, from the first lease to the end of the load phase), lease_reads \
      (reads served under a lease)",
-    without_argument::<LeaseGaps>,
+    make_without_argument::<LeaseGapMetrics>,
 );
 
 /// The gaps of each group, starting from its first lease.
 #[derive(Default)]
-struct LeaseGaps {
-    leases: Leases,
-    gaps: BTreeMap<u32, Gaps>,
-    reads: u64,
+struct LeaseGapMetrics {
+    leases: LeaseTracker,
+    gaps: BTreeMap<u32, GapTracker>,
+    lease_reads: u64,
     /// The longest and total gap, fixed at the end of the load phase.
-    final_totals: Option<(Time, Time)>,
+    final_longest_and_total: Option<(Time, Time)>,
 }
 
-impl LeaseGaps {
+impl LeaseGapMetrics {
     /// Returns the latest expiry among a group's leases, if it has any.
     fn last_expiry(
-        leases: &Leases,
+        leases: &LeaseTracker,
         group: u32,
-        end: impl Fn(usize, &Lease) -> Time,
+        end: impl Fn(usize, &ReportedLease) -> Time,
     ) -> Option<Time> {
         leases.in_group(group).map(|(host, lease)| end(host, lease)).max()
     }
 
     /// Advances to `now`, and opens a gap in each group whose leases have all expired.
-    fn advance(&mut self, now: Time, end: impl Fn(usize, &Lease) -> Time) {
+    fn open_gaps_if_expired(&mut self, now: Time, end: impl Fn(usize, &ReportedLease) -> Time) {
         for (group, gaps) in self.gaps.iter_mut().filter(|(_, gaps)| !gaps.is_open()) {
             let last = Self::last_expiry(&self.leases, *group, &end).unwrap_or(now);
             if last <= now {
@@ -59,9 +59,15 @@ impl LeaseGaps {
     }
 
     /// Processes an event that may grant or end a lease.
-    fn record(&mut self, now: Time, fact: &Fact<'_>, end: impl Fn(usize, &Lease) -> Time) {
+    fn record(
+        &mut self,
+        now: Time,
+        fact: &ObservedEvent<'_>,
+        end: impl Fn(usize, &ReportedLease) -> Time,
+    ) {
         // The leases of the grid's partitions are measured by `grid_leases`.
-        let Some(group) = self.leases.record(fact).filter(|group| *group < PARTITIONS) else {
+        let Some(group) = self.leases.record(fact).filter(|group| *group < PARTITION_GROUP_ID_BASE)
+        else {
             return;
         };
         let held = Self::last_expiry(&self.leases, group, end).is_some_and(|last| last > now);
@@ -74,8 +80,8 @@ impl LeaseGaps {
     }
 
     /// Returns the longest and total gap up to `now`.
-    fn until(&self, now: Time) -> (Time, Time) {
-        let of_groups = self.gaps.values().map(|gaps| gaps.until(now));
+    fn longest_and_total(&self, now: Time) -> (Time, Time) {
+        let of_groups = self.gaps.values().map(|gaps| gaps.total_and_longest(now));
         of_groups.fold((0, 0), |(max, sum), (total, longest)| (max.max(longest), sum + total))
     }
 
@@ -83,34 +89,35 @@ impl LeaseGaps {
         if self.gaps.is_empty() {
             return Vec::new();
         }
-        let (longest, total) = self.final_totals.unwrap_or_else(|| self.until(now));
+        let (longest, total) =
+            self.final_longest_and_total.unwrap_or_else(|| self.longest_and_total(now));
         let metric = |name, value, unit| Measure { name, value, unit };
         vec![
-            metric("lease_gap_max", longest, Unit::Time),
-            metric("lease_gap_total", total, Unit::Time),
-            metric("lease_reads", self.reads, Unit::Count),
+            metric("lease_gap_max", longest, MetricUnit::Time),
+            metric("lease_gap_total", total, MetricUnit::Time),
+            metric("lease_reads", self.lease_reads, MetricUnit::Count),
         ]
     }
 }
 
-impl Check for LeaseGaps {
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+impl Check for LeaseGapMetrics {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::LeaseRead { reads, .. }) = fact.get() {
-            self.reads += *reads;
+            self.lease_reads += *reads;
         }
-        if self.final_totals.is_some() {
+        if self.final_longest_and_total.is_some() {
             return Ok(());
         }
-        let end = |host, lease: &Lease| true_expiry(view, host, lease);
-        self.advance(fact.at, end);
+        let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
+        self.open_gaps_if_expired(fact.at, end);
         self.record(fact.at, fact, end);
         if starts_phase(fact, "heal") {
-            self.final_totals = Some(self.until(fact.at));
+            self.final_longest_and_total = Some(self.longest_and_total(fact.at));
         }
         Ok(())
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         self.metrics(view.now())
     }
 }
@@ -122,53 +129,53 @@ mod tests {
     use super::*;
 
     /// Runs the check on events, with host clocks that equal virtual time.
-    fn run(facts: &[(Time, usize, RaftEvent)]) -> LeaseGaps {
-        let mut check = LeaseGaps::default();
+    fn run_check(facts: &[(Time, usize, RaftEvent)]) -> LeaseGapMetrics {
+        let mut check = LeaseGapMetrics::default();
         for (at, host, event) in facts {
-            let end = |_: usize, lease: &Lease| lease.until_ns;
-            check.advance(*at, end);
-            check.record(*at, &Fact { at: *at, host: *host, boot: 1, event }, end);
+            let end = |_: usize, lease: &ReportedLease| lease.expiry_ns;
+            check.open_gaps_if_expired(*at, end);
+            check.record(*at, &ObservedEvent { at: *at, host: *host, boot: 1, event }, end);
         }
         check
     }
 
-    fn held(term: u64, until_ns: u64) -> RaftEvent {
+    fn lease_held_event(term: u64, until_ns: u64) -> RaftEvent {
         RaftEvent::LeaseHeld { group: 1, term, until_ns }
     }
 
     #[test]
     fn gaps_start_at_lease_expiry_in_true_time() {
-        let check = run(&[
-            (10, 0, held(1, 50)),
-            (40, 0, held(1, 90)),
-            (120, 2, held(2, 160)),
+        let check = run_check(&[
+            (10, 0, lease_held_event(1, 50)),
+            (40, 0, lease_held_event(1, 90)),
+            (120, 2, lease_held_event(2, 160)),
             (130, 2, RaftEvent::LeaseEnded { group: 1, term: 2 }),
-            (140, 1, held(3, 200)),
+            (140, 1, lease_held_event(3, 200)),
         ]);
-        assert_eq!(check.until(190), (30, 30 + 10));
+        assert_eq!(check.longest_and_total(190), (30, 30 + 10));
         let values: Vec<u64> = check.metrics(190).iter().map(|m| m.value).collect();
         assert_eq!(values, [30, 40, 0]);
     }
 
     #[test]
     fn lease_ends_with_its_process() {
-        let mut check = run(&[(10, 0, held(1, 500))]);
+        let mut check = run_check(&[(10, 0, lease_held_event(1, 500))]);
         let event = KernelEvent::Crashed { tasks: 1 };
-        check.leases.record(&Fact { at: 60, host: 0, boot: 1, event: &event });
-        check.advance(60, |_, lease| lease.until_ns);
-        assert_eq!(check.until(100), (40, 40));
+        check.leases.record(&ObservedEvent { at: 60, host: 0, boot: 1, event: &event });
+        check.open_gaps_if_expired(60, |_, lease| lease.expiry_ns);
+        assert_eq!(check.longest_and_total(100), (40, 40));
     }
 
     #[test]
     fn no_gap_or_metric_before_first_lease() {
-        let check = run(&[(10, 0, RaftEvent::Candidate { group: 1, term: 1 })]);
+        let check = run_check(&[(10, 0, RaftEvent::Candidate { group: 1, term: 1 })]);
         assert!(check.metrics(99).is_empty());
-        assert_eq!(run(&[(50, 0, held(1, 90))]).until(80), (0, 0));
+        assert_eq!(run_check(&[(50, 0, lease_held_event(1, 90))]).longest_and_total(80), (0, 0));
     }
 
     #[test]
     fn description_lists_every_metric() {
-        let check = run(&[(50, 0, held(1, 90))]);
-        assert!(check.metrics(60).iter().all(|m| WORD.about.contains(m.name)));
+        let check = run_check(&[(50, 0, lease_held_event(1, 90))]);
+        assert!(check.metrics(60).iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 }

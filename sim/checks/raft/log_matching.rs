@@ -3,69 +3,69 @@
 //! comparison per event.
 //!
 //! Logs are compared wherever a node reports a position: at the end of each append, and at
-//! elections, commits and installed snapshots. Positions more than `WINDOW_SIZE` behind the newest
+//! elections, commits and installed snapshots. Positions more than `LOG_WINDOW_LEN` behind the newest
 //! are forgotten. Source: Raft, section 5.3, "Log Matching".
 
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "if two logs contain an entry with the same index and term, they are identical up to that \
      entry",
-    without_argument::<LogMatching>,
+    make_without_argument::<LogMatching>,
 );
 
-/// The number of most recent log positions that a `Window` keeps.
-const WINDOW_SIZE: usize = 16_384;
+/// The number of most recent log positions that a `LogIndexWindow` keeps.
+const LOG_WINDOW_LEN: usize = 16_384;
 
-/// A sliding window with one optional value for each of the newest `WINDOW_SIZE` log indexes.
-pub(crate) struct Window<T> {
-    first: u64,
+/// A sliding window with one optional value for each of the newest `LOG_WINDOW_LEN` log indexes.
+pub(crate) struct LogIndexWindow<T> {
+    first_index: u64,
     slots: VecDeque<Option<T>>,
 }
 
-impl<T> Default for Window<T> {
+impl<T> Default for LogIndexWindow<T> {
     fn default() -> Self {
-        Window { first: 0, slots: VecDeque::new() }
+        LogIndexWindow { first_index: 0, slots: VecDeque::new() }
     }
 }
 
-impl<T> Window<T> {
+impl<T> LogIndexWindow<T> {
     /// Returns the slot for `index`, sliding the window forward if needed, or `None` if `index` is
     /// too old.
-    pub(crate) fn slot(&mut self, index: u64) -> Option<&mut Option<T>> {
-        let end = self.first + self.slots.len() as u64;
-        if self.slots.is_empty() || index >= end + WINDOW_SIZE as u64 {
+    pub(crate) fn slide_to_slot(&mut self, index: u64) -> Option<&mut Option<T>> {
+        let end = self.first_index + self.slots.len() as u64;
+        if self.slots.is_empty() || index >= end + LOG_WINDOW_LEN as u64 {
             self.slots.clear();
-            self.first = index;
+            self.first_index = index;
         }
-        while index < self.first {
-            if self.slots.len() == WINDOW_SIZE {
+        while index < self.first_index {
+            if self.slots.len() == LOG_WINDOW_LEN {
                 return None;
             }
             self.slots.push_front(None);
-            self.first -= 1;
+            self.first_index -= 1;
         }
-        while index - self.first >= self.slots.len() as u64 {
-            if self.slots.len() == WINDOW_SIZE {
+        while index - self.first_index >= self.slots.len() as u64 {
+            if self.slots.len() == LOG_WINDOW_LEN {
                 self.slots.pop_front();
-                self.first += 1;
+                self.first_index += 1;
             }
             self.slots.push_back(None);
         }
-        self.slots.get_mut((index - self.first) as usize)
+        self.slots.get_mut((index - self.first_index) as usize)
     }
 
     /// Returns the value at `index`, if it is set and still in the window.
     pub(crate) fn get(&self, index: u64) -> Option<&T> {
-        let at = index.checked_sub(self.first)?;
+        let at = index.checked_sub(self.first_index)?;
         self.slots.get(usize::try_from(at).ok()?)?.as_ref()
     }
 }
@@ -74,7 +74,7 @@ impl<T> Window<T> {
 #[derive(Clone, Copy)]
 struct ReportedEntry {
     term: u64,
-    chain: u64,
+    chain_hash: u64,
     host: usize,
 }
 
@@ -82,24 +82,27 @@ struct ReportedEntry {
 /// one.
 #[derive(Default)]
 struct LogMatching {
-    groups: BTreeMap<u32, Window<(ReportedEntry, Vec<ReportedEntry>)>>,
+    entries_by_group: BTreeMap<u32, LogIndexWindow<(ReportedEntry, Vec<ReportedEntry>)>>,
 }
 
 impl LogMatching {
     fn check_entry(&mut self, group: u32, index: u64, entry: ReportedEntry) -> Result<(), Finding> {
-        let Some(slot) = self.groups.entry(group).or_default().slot(index) else { return Ok(()) };
+        let Some(slot) = self.entries_by_group.entry(group).or_default().slide_to_slot(index)
+        else {
+            return Ok(());
+        };
         let Some((first, others)) = slot else {
             *slot = Some((entry, Vec::new()));
             return Ok(());
         };
         let known = std::iter::once(&*first).chain(&*others).find(|m| m.term == entry.term);
         match known {
-            Some(known) if known.chain == entry.chain => Ok(()),
+            Some(known) if known.chain_hash == entry.chain_hash => Ok(()),
             Some(known) => {
                 let a = node_name(known.host);
                 let b = node_name(entry.host);
                 let term = entry.term;
-                let group = of_group(group);
+                let group = format_group_suffix(group);
                 let text = format!(
                     "the logs of {a} and {b} differ up to index {index}, although both \
                      entries have term {term}{group}"
@@ -117,7 +120,7 @@ impl LogMatching {
 impl Check for LogMatching {
     hears!(RaftEvent; no AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let (group, index, term, chain) = match fact.get() {
             Some(RaftEvent::Appended { group, last, term_last, chain_last, .. }) => {
                 (group, last, term_last, chain_last)
@@ -134,7 +137,7 @@ impl Check for LogMatching {
         self.check_entry(
             *group,
             *index,
-            ReportedEntry { term: *term, chain: *chain, host: fact.host },
+            ReportedEntry { term: *term, chain_hash: *chain, host: fact.host },
         )
     }
 }
@@ -143,26 +146,26 @@ impl Check for LogMatching {
 mod tests {
     use super::*;
 
-    fn entry(term: u64, chain: u64, host: usize) -> ReportedEntry {
-        ReportedEntry { term, chain, host }
+    fn reported_entry(term: u64, chain_hash: u64, host: usize) -> ReportedEntry {
+        ReportedEntry { term, chain_hash, host }
     }
 
     #[test]
     fn entries_of_different_terms_may_share_an_index() {
         let mut check = LogMatching::default();
-        check.check_entry(0, 7, entry(2, 100, 0)).unwrap();
-        check.check_entry(0, 7, entry(3, 200, 1)).unwrap();
-        check.check_entry(0, 7, entry(2, 100, 2)).unwrap();
-        check.check_entry(1, 7, entry(2, 999, 2)).unwrap();
-        check.check_entry(0, 7, entry(3, 200, 0)).unwrap();
+        check.check_entry(0, 7, reported_entry(2, 100, 0)).unwrap();
+        check.check_entry(0, 7, reported_entry(3, 200, 1)).unwrap();
+        check.check_entry(0, 7, reported_entry(2, 100, 2)).unwrap();
+        check.check_entry(1, 7, reported_entry(2, 999, 2)).unwrap();
+        check.check_entry(0, 7, reported_entry(3, 200, 0)).unwrap();
     }
 
     #[test]
     fn same_index_and_term_with_different_prefix_fails() {
         let mut check = LogMatching::default();
-        check.check_entry(0, 7, entry(2, 100, 0)).unwrap();
-        check.check_entry(0, 7, entry(3, 200, 1)).unwrap();
-        let finding = check.check_entry(0, 7, entry(3, 201, 2)).unwrap_err();
+        check.check_entry(0, 7, reported_entry(2, 100, 0)).unwrap();
+        check.check_entry(0, 7, reported_entry(3, 200, 1)).unwrap();
+        let finding = check.check_entry(0, 7, reported_entry(3, 201, 2)).unwrap_err();
         assert_eq!(
             finding.text,
             "the logs of n2 and n3 differ up to index 7, although both entries have term 3"
@@ -171,14 +174,14 @@ mod tests {
 
     #[test]
     fn window_slides_and_drops_old_indexes() {
-        let mut window = Window::default();
-        for index in [5, 3, 4, 10, WINDOW_SIZE as u64 + 4] {
-            *window.slot(index).expect("the index is in the window") = Some(index);
+        let mut window = LogIndexWindow::default();
+        for index in [5, 3, 4, 10, LOG_WINDOW_LEN as u64 + 4] {
+            *window.slide_to_slot(index).expect("the index is in the window") = Some(index);
         }
         assert_eq!(window.get(5), Some(&5));
         assert_eq!(window.get(4), None, "slid out");
-        assert!(window.slot(3).is_none());
-        *window.slot(10 * WINDOW_SIZE as u64).expect("far ahead") = Some(1);
+        assert!(window.slide_to_slot(3).is_none());
+        *window.slide_to_slot(10 * LOG_WINDOW_LEN as u64).expect("far ahead") = Some(1);
         assert_eq!((window.get(10), window.slots.len()), (None, 1));
     }
 }

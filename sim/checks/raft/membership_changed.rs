@@ -7,22 +7,24 @@
 use std::collections::BTreeSet;
 
 use raft_driver::event::RaftEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes;
-use crate::raft::configs::Config;
-use crate::raft::counter::count_events;
+use crate::common::entry::sometimes_check;
+use crate::raft::configs::MembershipConfig;
+use crate::raft::counter::raft_event_counter;
 
-pub const WORD: CheckDefinition =
-    sometimes("a node completed a membership change", |a| count_events(a, matcher()));
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a node completed a membership change", |a| {
+        raft_event_counter(a, leave_joint_predicate())
+    });
 
-fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
+fn leave_joint_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The (group, host) pairs that are in a joint configuration.
     let mut joint = BTreeSet::new();
     move |fact| {
         let Some(event) = fact.get::<RaftEvent>() else { return false };
-        let Some(config) = Config::from_event(event) else { return false };
+        let Some(config) = MembershipConfig::from_event(event) else { return false };
         let key = (event.group(), fact.host);
         if config.is_joint() {
             joint.insert(key);
@@ -35,18 +37,30 @@ fn matcher() -> impl FnMut(&Fact<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
-    fn config_changed(index: u64, outgoing: u64) -> RaftEvent {
+    fn config_changed_event(index: u64, outgoing: u64) -> RaftEvent {
         RaftEvent::ConfigChanged { group: 1, index, voters: 0b111, outgoing, learners: 0 }
     }
 
     #[test]
     fn only_leaving_a_joint_configuration_counts() {
-        let boot = config_changed(0, 0);
-        let enters = config_changed(4, 0b1);
-        let leaves = config_changed(5, 0);
-        assert_eq!(count(matcher(), &[(0, &boot), (0, &enters), (1, &leaves)]), 0);
-        assert_eq!(count(matcher(), &[(0, &boot), (0, &enters), (0, &leaves), (0, &leaves)]), 1);
+        let boot = config_changed_event(0, 0);
+        let enters = config_changed_event(4, 0b1);
+        let leaves = config_changed_event(5, 0);
+        assert_eq!(
+            count_matching_events(
+                leave_joint_predicate(),
+                &[(0, &boot), (0, &enters), (1, &leaves)]
+            ),
+            0
+        );
+        assert_eq!(
+            count_matching_events(
+                leave_joint_predicate(),
+                &[(0, &boot), (0, &enters), (0, &leaves), (0, &leaves)]
+            ),
+            1
+        );
     }
 }

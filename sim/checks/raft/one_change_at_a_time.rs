@@ -9,76 +9,76 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "no membership change is appended to a log while an earlier one in it is uncommitted",
-    without_argument::<OneChange>,
+    make_without_argument::<OneConfigChangeAtATime>,
 );
 
 #[derive(Default)]
-struct Group {
+struct GroupConfigChanges {
     /// The highest commit index that any node has reported.
-    committed: u64,
+    commit_index: u64,
     /// The indexes of the configuration entries in each node's log.
-    changes: BTreeMap<usize, Vec<u64>>,
+    log_indexes_by_host: BTreeMap<usize, Vec<u64>>,
 }
 
 /// The membership changes and commit index of each group.
 #[derive(Default)]
-struct OneChange {
-    groups: BTreeMap<u32, Group>,
+struct OneConfigChangeAtATime {
+    groups: BTreeMap<u32, GroupConfigChanges>,
 }
 
-impl OneChange {
-    fn group(&mut self, group: u32) -> &mut Group {
+impl OneConfigChangeAtATime {
+    fn group_mut(&mut self, group: u32) -> &mut GroupConfigChanges {
         self.groups.entry(group).or_default()
     }
 
     /// Forgets the host's changes from index `first` on, which were overwritten.
-    fn truncate(&mut self, id: u32, host: usize, first: u64) {
-        if let Some(changes) = self.group(id).changes.get_mut(&host) {
+    fn forget_overwritten(&mut self, id: u32, host: usize, first: u64) {
+        if let Some(changes) = self.group_mut(id).log_indexes_by_host.get_mut(&host) {
             changes.retain(|index| *index < first);
         }
     }
 
     fn on_change(&mut self, id: u32, host: usize, index: u64) -> Result<(), Finding> {
-        let group = self.group(id);
-        let changes = group.changes.entry(host).or_default();
+        let group = self.group_mut(id);
+        let changes = group.log_indexes_by_host.entry(host).or_default();
         let before = changes.last().copied();
         changes.push(index);
-        let Some(pending) = before.filter(|before| *before > group.committed) else {
+        let Some(pending) = before.filter(|before| *before > group.commit_index) else {
             return Ok(());
         };
         let text = format!(
             "{} appended a change of members{} at {index} while the one at {pending} was not \
              committed",
             node_name(host),
-            of_group(id)
+            format_group_suffix(id)
         );
-        Err(Finding::at(host, text))
+        Err(Finding::on_host(host, text))
     }
 }
 
-impl Check for OneChange {
+impl Check for OneConfigChangeAtATime {
     hears!(RaftEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::ConfigAppended { group, index, .. }) => {
                 self.on_change(*group, fact.host, *index)
             }
             Some(RaftEvent::Appended { group, first, .. }) => {
-                self.truncate(*group, fact.host, *first);
+                self.forget_overwritten(*group, fact.host, *first);
                 Ok(())
             }
             Some(RaftEvent::Committed { group, index, .. }) => {
-                let known = &mut self.group(*group).committed;
+                let known = &mut self.group_mut(*group).commit_index;
                 *known = (*index).max(*known);
                 Ok(())
             }
@@ -93,9 +93,9 @@ mod tests {
 
     #[test]
     fn next_change_may_follow_a_committed_one() {
-        let mut check = OneChange::default();
+        let mut check = OneConfigChangeAtATime::default();
         check.on_change(1, 0, 10).unwrap();
-        check.group(1).committed = 10;
+        check.group_mut(1).commit_index = 10;
         check.on_change(1, 0, 11).unwrap();
         check.on_change(1, 2, 10).unwrap();
         check.on_change(1, 2, 11).unwrap();
@@ -104,8 +104,8 @@ mod tests {
 
     #[test]
     fn second_change_while_first_is_uncommitted_fails() {
-        let mut check = OneChange::default();
-        check.group(1).committed = 9;
+        let mut check = OneConfigChangeAtATime::default();
+        check.group_mut(1).commit_index = 9;
         check.on_change(1, 3, 10).unwrap();
         let finding = check.on_change(1, 3, 12).unwrap_err();
         let text = "n4 appended a change of members at 12 while the one at 10 was not committed";
@@ -114,11 +114,11 @@ mod tests {
 
     #[test]
     fn overwritten_change_is_not_pending() {
-        let mut check = OneChange::default();
+        let mut check = OneConfigChangeAtATime::default();
         check.on_change(1, 3, 10).unwrap();
-        check.truncate(1, 3, 10);
+        check.forget_overwritten(1, 3, 10);
         check.on_change(1, 3, 12).unwrap();
-        check.truncate(1, 3, 13);
+        check.forget_overwritten(1, 3, 13);
         assert!(check.on_change(1, 3, 13).is_err());
     }
 }

@@ -9,63 +9,70 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a node grants at most one vote per term, even across restarts",
-    without_argument::<OneVotePerTerm>,
+    make_without_argument::<OneVotePerTerm>,
 );
 
-struct Vote {
-    to: u64,
-    boot: u32,
+struct GrantedVote {
+    candidate: u64,
+    voter_boot: u32,
 }
 
 /// All votes by (group, term, voter), and how each node's process last ended.
 #[derive(Default)]
 struct OneVotePerTerm {
-    votes: BTreeMap<(u32, u64, usize), Vote>,
-    deaths: BTreeMap<usize, &'static str>,
+    votes: BTreeMap<(u32, u64, usize), GrantedVote>,
+    termination_causes: BTreeMap<usize, &'static str>,
 }
 
 impl OneVotePerTerm {
     fn on_vote(
         &mut self,
         (group, term): (u32, u64),
-        (host, boot): (usize, u32),
+        (host, voter_boot): (usize, u32),
         to: u64,
     ) -> Result<(), Finding> {
-        let first = self.votes.entry((group, term, host)).or_insert(Vote { to, boot });
-        if first.to == to {
+        let first = self
+            .votes
+            .entry((group, term, host))
+            .or_insert(GrantedVote { candidate: to, voter_boot });
+        if first.candidate == to {
             return Ok(());
         }
-        let how = self.deaths.get(&host).copied().unwrap_or("restart");
-        let between = if first.boot == boot { "then,".into() } else { format!("after its {how},") };
+        let how = self.termination_causes.get(&host).copied().unwrap_or("restart");
+        let between = if first.voter_boot == voter_boot {
+            "then,".into()
+        } else {
+            format!("after its {how},")
+        };
         let text = format!(
             "{} voted for n{} and, {between} for n{to} (term {term}{})",
             node_name(host),
-            first.to,
-            of_group(group)
+            first.candidate,
+            format_group_suffix(group)
         );
-        Err(Finding::at(host, text))
+        Err(Finding::on_host(host, text))
     }
 }
 
 impl Check for OneVotePerTerm {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::VoteGranted { group, term, to }) = fact.get() {
             return self.on_vote((*group, *term), (fact.host, fact.boot), *to);
         }
         if let Some(how) = termination_cause(fact) {
-            self.deaths.insert(fact.host, how);
+            self.termination_causes.insert(fact.host, how);
         }
         Ok(())
     }
@@ -89,7 +96,7 @@ mod tests {
     fn second_vote_names_the_failure_in_between() {
         let mut check = OneVotePerTerm::default();
         check.on_vote((0, 4), (2, 1), 1).unwrap();
-        check.deaths.insert(2, "power loss");
+        check.termination_causes.insert(2, "power loss");
         let finding = check.on_vote((0, 4), (2, 2), 5).unwrap_err();
         assert_eq!(finding.text, "n3 voted for n1 and, after its power loss, for n5 (term 4)");
         let mut check = OneVotePerTerm::default();

@@ -21,62 +21,65 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a node with a damaged disk either stops or recovers every entry, term and vote that it \
      promised",
-    without_argument::<RecoverableOrRefuse>,
+    make_without_argument::<RecoverableOrRefuse>,
 );
 
 /// The state that a node has promised to keep in one group.
 #[derive(Clone, Copy, Debug, Default)]
-struct Promises {
+struct PromisedState {
     /// The highest log index that the node acknowledged.
-    acked: u64,
+    acked_index: u64,
     /// The highest term in which the node voted or acknowledged entries.
     term: u64,
     /// The node's vote in `term`, if any.
-    vote: Option<u64>,
+    voted_for: Option<u64>,
 }
 
 /// The last log index, term and vote that a node recovered from its disk.
 #[derive(Clone, Copy, Debug)]
 struct RecoveredState {
-    last: u64,
+    last_index: u64,
     term: u64,
-    vote: u64,
+    voted_for: u64,
 }
 
-impl Promises {
+impl PromisedState {
     fn on_vote(&mut self, term: u64, to: u64) {
         if term >= self.term {
-            (self.term, self.vote) = (term, Some(to));
+            (self.term, self.voted_for) = (term, Some(to));
         }
     }
 
     fn on_ack(&mut self, term: u64, index: u64) {
-        self.acked = self.acked.max(index);
+        self.acked_index = self.acked_index.max(index);
         if term > self.term {
-            (self.term, self.vote) = (term, None);
+            (self.term, self.voted_for) = (term, None);
         }
     }
 
     /// Records that the entries from index `first` on were replaced.
-    fn on_replace(&mut self, first: u64) {
-        self.acked = self.acked.min(first.saturating_sub(1));
+    fn on_entries_replaced(&mut self, first: u64) {
+        self.acked_index = self.acked_index.min(first.saturating_sub(1));
     }
 
     /// Describes the first promise that the recovered state breaks, if any.
-    fn broken_promise(&self, recovered: RecoveredState) -> Option<String> {
-        let RecoveredState { last, term, vote } = recovered;
-        if last < self.acked {
-            return Some(format!("its log ends at {last}, but it acknowledged {}", self.acked));
+    fn describe_broken_promise(&self, recovered: RecoveredState) -> Option<String> {
+        let RecoveredState { last_index: last, term, voted_for } = recovered;
+        if last < self.acked_index {
+            return Some(format!(
+                "its log ends at {last}, but it acknowledged {}",
+                self.acked_index
+            ));
         }
         if term < self.term {
             return Some(format!(
@@ -84,8 +87,8 @@ impl Promises {
                 self.term
             ));
         }
-        match self.vote {
-            Some(to) if term == self.term && vote != to => {
+        match self.voted_for {
+            Some(to) if term == self.term && voted_for != to => {
                 Some(format!("it has forgotten its vote for n{to} in term {term}"))
             }
             _ => None,
@@ -96,7 +99,7 @@ impl Promises {
 /// The promises of each (group, host).
 #[derive(Default)]
 struct RecoverableOrRefuse {
-    promised: BTreeMap<(u32, usize), Promises>,
+    promised: BTreeMap<(u32, usize), PromisedState>,
 }
 
 impl RecoverableOrRefuse {
@@ -107,19 +110,19 @@ impl RecoverableOrRefuse {
         recovered: RecoveredState,
     ) -> Result<(), Finding> {
         let promised = self.promised.get(&(group, host)).copied().unwrap_or_default();
-        let Some(missing) = promised.broken_promise(recovered) else { return Ok(()) };
+        let Some(missing) = promised.describe_broken_promise(recovered) else { return Ok(()) };
         let name = node_name(host);
-        let group = of_group(group);
+        let group = format_group_suffix(group);
         let text =
             format!("{name}{group} started from a damaged disk as if it were intact: {missing}");
-        Err(Finding::at(host, text))
+        Err(Finding::on_host(host, text))
     }
 }
 
 impl Check for RecoverableOrRefuse {
     hears!(RaftEvent; no Committed, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
         let key = (event.group(), fact.host);
         match event {
@@ -130,12 +133,12 @@ impl Check for RecoverableOrRefuse {
                 self.promised.entry(key).or_default().on_ack(*term, *index);
             }
             RaftEvent::Appended { first, .. } => {
-                self.promised.entry(key).or_default().on_replace(*first);
+                self.promised.entry(key).or_default().on_entries_replaced(*first);
             }
             RaftEvent::Recovered { term, vote, last, .. }
-                if view.damaged(fact.host) && !view.forgot(fact.host) =>
+                if view.has_disk_damage(fact.host) && !view.has_silent_data_loss(fact.host) =>
             {
-                let recovered = RecoveredState { last: *last, term: *term, vote: *vote };
+                let recovered = RecoveredState { last_index: *last, term: *term, voted_for: *vote };
                 return self.check_recovery(key.0, key.1, recovered);
             }
             _ => {}
@@ -148,47 +151,58 @@ impl Check for RecoverableOrRefuse {
 mod tests {
     use super::*;
 
-    fn check() -> RecoverableOrRefuse {
+    fn check_with_promises() -> RecoverableOrRefuse {
         let mut check = RecoverableOrRefuse::default();
         let promised = check.promised.entry((1, 2)).or_default();
         promised.on_vote(4, 5);
         promised.on_ack(4, 90);
         promised.on_ack(3, 95);
-        promised.on_replace(93);
+        promised.on_entries_replaced(93);
         check
     }
 
-    const COMPLETE: RecoveredState = RecoveredState { last: 92, term: 4, vote: 5 };
+    const FULLY_RECOVERED_STATE: RecoveredState =
+        RecoveredState { last_index: 92, term: 4, voted_for: 5 };
 
     #[test]
     fn recovering_everything_passes() {
-        check().check_recovery(1, 2, COMPLETE).unwrap();
-        check().check_recovery(1, 2, RecoveredState { last: 99, term: 6, vote: 0 }).unwrap();
-        check().check_recovery(1, 1, RecoveredState { last: 0, term: 0, vote: 0 }).unwrap();
+        check_with_promises().check_recovery(1, 2, FULLY_RECOVERED_STATE).unwrap();
+        check_with_promises()
+            .check_recovery(1, 2, RecoveredState { last_index: 99, term: 6, voted_for: 0 })
+            .unwrap();
+        check_with_promises()
+            .check_recovery(1, 1, RecoveredState { last_index: 0, term: 0, voted_for: 0 })
+            .unwrap();
     }
 
     #[test]
     fn recovering_less_than_promised_fails() {
-        let text = |recovered| check().check_recovery(1, 2, recovered).unwrap_err().text;
+        let text =
+            |recovered| check_with_promises().check_recovery(1, 2, recovered).unwrap_err().text;
         assert_eq!(
-            text(RecoveredState { last: 91, ..COMPLETE }),
+            text(RecoveredState { last_index: 91, ..FULLY_RECOVERED_STATE }),
             "n3 started from a damaged disk as if it were intact: its log ends at 91, but it \
              acknowledged 92"
         );
         assert!(
-            text(RecoveredState { term: 3, ..COMPLETE }).contains("acknowledged entries in term 4")
+            text(RecoveredState { term: 3, ..FULLY_RECOVERED_STATE })
+                .contains("acknowledged entries in term 4")
         );
         assert!(
-            text(RecoveredState { vote: 0, ..COMPLETE })
+            text(RecoveredState { voted_for: 0, ..FULLY_RECOVERED_STATE })
                 .contains("forgotten its vote for n5 in term 4")
         );
     }
 
     #[test]
     fn vote_of_earlier_term_may_be_forgotten() {
-        let mut promised = Promises::default();
+        let mut promised = PromisedState::default();
         promised.on_vote(4, 5);
         promised.on_ack(6, 10);
-        assert!(promised.broken_promise(RecoveredState { last: 10, term: 6, vote: 0 }).is_none());
+        assert!(
+            promised
+                .describe_broken_promise(RecoveredState { last_index: 10, term: 6, voted_for: 0 })
+                .is_none()
+        );
     }
 }

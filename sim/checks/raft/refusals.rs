@@ -4,52 +4,52 @@
 //! not counted; their sender emits an event for them.
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
      snapshots_failed (local snapshots that failed), restores_failed (snapshots not restored for \
      lack of memory)",
-    without_argument::<Refusals>,
+    make_without_argument::<RefusalMetrics>,
 );
 
 #[derive(Default)]
-struct Refusals {
-    bodies: u64,
-    snapshots: u64,
-    restores: u64,
+struct RefusalMetrics {
+    oversized_requests: u64,
+    snapshots_failed: u64,
+    restores_failed: u64,
 }
 
-impl Refusals {
+impl RefusalMetrics {
     fn record(&mut self, event: &RaftEvent) {
         match event {
-            RaftEvent::BodyRefused { .. } => self.bodies += 1,
-            RaftEvent::SnapshotFailed { .. } => self.snapshots += 1,
-            RaftEvent::RestoreFailed { .. } => self.restores += 1,
+            RaftEvent::BodyRefused { .. } => self.oversized_requests += 1,
+            RaftEvent::SnapshotFailed { .. } => self.snapshots_failed += 1,
+            RaftEvent::RestoreFailed { .. } => self.restores_failed += 1,
             _ => {}
         }
     }
 }
 
-impl Check for Refusals {
+impl Check for RefusalMetrics {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
             self.record(event);
         }
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let metric = |name, value| Measure { name, value, unit: Unit::Count };
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        let metric = |name, value| Measure { name, value, unit: MetricUnit::Count };
         vec![
-            metric("bodies_refused", self.bodies),
-            metric("snapshots_failed", self.snapshots),
-            metric("restores_failed", self.restores),
+            metric("bodies_refused", self.oversized_requests),
+            metric("snapshots_failed", self.snapshots_failed),
+            metric("restores_failed", self.restores_failed),
         ]
     }
 }
@@ -60,14 +60,17 @@ mod tests {
 
     #[test]
     fn each_attempt_counts() {
-        let mut check = Refusals::default();
+        let mut check = RefusalMetrics::default();
         for _ in 0..2 {
             check.record(&RaftEvent::BodyRefused { group: 0, from: 1, bytes: 1 });
         }
         check.record(&RaftEvent::SnapshotFailed { group: 0, why: 1 });
         check.record(&RaftEvent::SnapshotSent { group: 0, to: 2, index: 1, ok: false });
-        assert_eq!((check.bodies, check.snapshots, check.restores), (2, 1, 0));
+        assert_eq!(
+            (check.oversized_requests, check.snapshots_failed, check.restores_failed),
+            (2, 1, 0)
+        );
         check.record(&RaftEvent::RestoreFailed { group: 0, index: 1, bytes: 1 });
-        assert_eq!(check.restores, 1);
+        assert_eq!(check.restores_failed, 1);
     }
 }

@@ -11,71 +11,80 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
+use crate::raft::group::format_group_suffix;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "entries that a leader has overwritten do not reappear after a reboot, once the node has \
      acknowledged the new ones",
-    without_argument::<ReplacedStaysGone>,
+    make_without_argument::<ReplacedEntriesStayGone>,
 );
 
 /// The log suffix that a node discarded most recently.
 struct ReplacedSuffix {
     /// The term of the leader that replaced the suffix.
-    term: u64,
-    first: u64,
+    replacing_term: u64,
+    first_index: u64,
     /// The index and term of the suffix's last entry.
-    end: (u64, u64),
-    acknowledged: bool,
+    last_index_and_term: (u64, u64),
+    is_replacement_acked: bool,
 }
 
 /// The most recently replaced suffix of each (host, group).
 #[derive(Default)]
-struct ReplacedStaysGone(BTreeMap<(usize, u32), ReplacedSuffix>);
+struct ReplacedEntriesStayGone(BTreeMap<(usize, u32), ReplacedSuffix>);
 
-impl Check for ReplacedStaysGone {
+impl Check for ReplacedEntriesStayGone {
     hears!(RaftEvent; no Appended, Applied);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
         let key = (fact.host, event.group());
         match *event {
             RaftEvent::Replaced { term, first, last, last_term, .. } => {
                 self.0.insert(
                     key,
-                    ReplacedSuffix { term, first, end: (last, last_term), acknowledged: false },
+                    ReplacedSuffix {
+                        replacing_term: term,
+                        first_index: first,
+                        last_index_and_term: (last, last_term),
+                        is_replacement_acked: false,
+                    },
                 );
             }
             RaftEvent::AppendAcked { term, index, .. } => {
-                let covers =
-                    |suffix: &&mut ReplacedSuffix| term == suffix.term && index >= suffix.first;
+                let covers = |suffix: &&mut ReplacedSuffix| {
+                    term == suffix.replacing_term && index >= suffix.first_index
+                };
                 self.0
                     .get_mut(&key)
                     .filter(covers)
                     .into_iter()
-                    .for_each(|suffix| suffix.acknowledged = true);
+                    .for_each(|suffix| suffix.is_replacement_acked = true);
             }
             RaftEvent::SnapshotInstalled { .. } => drop(self.0.remove(&key)),
             RaftEvent::Recovered { group, last, last_term, .. } => {
-                let is_intact = !view.damaged(fact.host) && !view.forgot(fact.host);
+                let is_intact =
+                    !view.has_disk_damage(fact.host) && !view.has_silent_data_loss(fact.host);
                 let has_reappeared = |suffix: &ReplacedSuffix| {
-                    is_intact && suffix.acknowledged && suffix.end == (last, last_term)
+                    is_intact
+                        && suffix.is_replacement_acked
+                        && suffix.last_index_and_term == (last, last_term)
                 };
-                if let Some(ReplacedSuffix { first, term, .. }) =
+                if let Some(ReplacedSuffix { first_index: first, replacing_term: term, .. }) =
                     self.0.remove(&key).filter(has_reappeared)
                 {
                     let name = node_name(fact.host);
-                    let group = of_group(group);
+                    let group = format_group_suffix(group);
                     let text = format!(
                         "{name} recovered entry {last} of term {last_term}, although entries from \
                          {first} on were overwritten in term {term}{group}"
                     );
-                    return Err(Finding::at(fact.host, text));
+                    return Err(Finding::on_host(fact.host, text));
                 }
             }
             _ => {}

@@ -4,23 +4,25 @@
 //! The metric `snapshots_installed` gives the number per run. Source: Raft, section 7.
 
 use raft_driver::event::RaftEvent;
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes;
-use crate::raft::counter::count_events;
+use crate::common::entry::sometimes_check;
+use crate::raft::counter::raft_event_counter;
 
-pub const WORD: CheckDefinition =
-    sometimes("a node installed a snapshot from a peer", |a| count_events(a, is_match));
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a node installed a snapshot from a peer", |a| {
+        raft_event_counter(a, is_snapshot_install)
+    });
 
-fn is_match(fact: &Fact<'_>) -> bool {
+fn is_snapshot_install(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::SnapshotInstalled { .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn installed_snapshot_counts_but_local_one_does_not() {
@@ -30,7 +32,13 @@ mod tests {
         let serialized_ns = 4;
         let own =
             RaftEvent::SnapshotFinished { group: 0, index: 9, bytes: 1, took_ns, serialized_ns };
-        assert_eq!(count(is_match, &[(0, &own)]), 0);
-        assert_eq!(count(is_match, &[(0, &installed), (0, &own), (0, &installed)]), 2);
+        assert_eq!(count_matching_events(is_snapshot_install, &[(0, &own)]), 0);
+        assert_eq!(
+            count_matching_events(
+                is_snapshot_install,
+                &[(0, &installed), (0, &own), (0, &installed)]
+            ),
+            2
+        );
     }
 }

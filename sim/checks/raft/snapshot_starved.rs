@@ -10,63 +10,64 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{sometimes, without_argument};
+use crate::common::entry::{make_without_argument, sometimes_check};
 use crate::common::node::termination_cause;
 
-pub const WORD: CheckDefinition = sometimes(
+pub const DEFINITION: CheckDefinition = sometimes_check(
     "a consensus loop was delayed by more than a heartbeat interval while its host took a snapshot",
-    without_argument::<SnapshotStarved>,
+    make_without_argument::<LoopStarvedBySnapshot>,
 );
 
 /// A host's most recent snapshot and resume from a pause.
 #[derive(Clone, Copy, Debug, Default)]
-struct RecentActivity {
+struct SnapshotAndResumeTimes {
     /// The start of the latest snapshot, and its end if it has finished.
-    snapshot: Option<(Time, Option<Time>)>,
-    resumed: Option<Time>,
+    snapshot_span: Option<(Time, Option<Time>)>,
+    resumed_at: Option<Time>,
 }
 
-impl RecentActivity {
+impl SnapshotAndResumeTimes {
     /// Whether the snapshot delayed a loop that ran at time `at`, `delay` after it was due.
-    fn is_starved(&self, at: Time, delay: Time) -> bool {
+    fn is_delayed_by_snapshot(&self, at: Time, delay: Time) -> bool {
         let due = at.saturating_sub(delay);
-        let paused = self.resumed.is_some_and(|resumed| resumed >= due);
+        let paused = self.resumed_at.is_some_and(|resumed| resumed >= due);
         let overlaps = |(_, end): (Time, Option<Time>)| end.is_none_or(|end| end > due);
-        !paused && self.snapshot.is_some_and(overlaps)
+        !paused && self.snapshot_span.is_some_and(overlaps)
     }
 }
 
 #[derive(Default)]
-struct SnapshotStarved {
-    hosts: BTreeMap<usize, RecentActivity>,
+struct LoopStarvedBySnapshot {
+    hosts: BTreeMap<usize, SnapshotAndResumeTimes>,
     count: u64,
 }
 
-impl Check for SnapshotStarved {
+impl Check for LoopStarvedBySnapshot {
     hears!(KernelEvent, RaftEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if termination_cause(fact).is_some() {
             self.hosts.remove(&fact.host);
         } else if let Some(KernelEvent::Resumed { .. }) = fact.get() {
-            self.hosts.entry(fact.host).or_default().resumed = Some(fact.at);
+            self.hosts.entry(fact.host).or_default().resumed_at = Some(fact.at);
         }
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
         match event {
             RaftEvent::SnapshotStarted { .. } => {
-                self.hosts.entry(fact.host).or_default().snapshot = Some((fact.at, None));
+                self.hosts.entry(fact.host).or_default().snapshot_span = Some((fact.at, None));
             }
             RaftEvent::SnapshotFinished { .. } => {
                 let recent = self.hosts.entry(fact.host).or_default();
-                recent.snapshot = recent.snapshot.map(|(start, _)| (start, Some(fact.at)));
+                recent.snapshot_span =
+                    recent.snapshot_span.map(|(start, _)| (start, Some(fact.at)));
             }
             RaftEvent::ThreadLate { late_ns, .. } => {
                 let recent = self.hosts.entry(fact.host).or_default();
-                self.count += u64::from(recent.is_starved(fact.at, *late_ns));
+                self.count += u64::from(recent.is_delayed_by_snapshot(fact.at, *late_ns));
             }
             _ => {}
         }
@@ -84,18 +85,21 @@ mod tests {
 
     #[test]
     fn delay_during_snapshot_is_starvation() {
-        let open = RecentActivity { snapshot: Some((100, None)), resumed: None };
-        assert!(open.is_starved(800, 600));
-        let ended = RecentActivity { snapshot: Some((100, Some(700))), resumed: Some(50) };
-        assert!(ended.is_starved(800, 600));
+        let open = SnapshotAndResumeTimes { snapshot_span: Some((100, None)), resumed_at: None };
+        assert!(open.is_delayed_by_snapshot(800, 600));
+        let ended =
+            SnapshotAndResumeTimes { snapshot_span: Some((100, Some(700))), resumed_at: Some(50) };
+        assert!(ended.is_delayed_by_snapshot(800, 600));
     }
 
     #[test]
     fn delay_outside_snapshot_or_during_pause_is_not_starvation() {
-        assert!(!RecentActivity::default().is_starved(800, 600));
-        let ended = RecentActivity { snapshot: Some((100, Some(150))), resumed: None };
-        assert!(!ended.is_starved(800, 600));
-        let paused = RecentActivity { snapshot: Some((100, None)), resumed: Some(750) };
-        assert!(!paused.is_starved(800, 600));
+        assert!(!SnapshotAndResumeTimes::default().is_delayed_by_snapshot(800, 600));
+        let ended =
+            SnapshotAndResumeTimes { snapshot_span: Some((100, Some(150))), resumed_at: None };
+        assert!(!ended.is_delayed_by_snapshot(800, 600));
+        let paused =
+            SnapshotAndResumeTimes { snapshot_span: Some((100, None)), resumed_at: Some(750) };
+        assert!(!paused.is_delayed_by_snapshot(800, 600));
     }
 }

@@ -7,43 +7,46 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures snapshots: snapshots (local snapshots that became durable), snapshot_max (longest \
      time from start to durability), snapshots_installed (received from a peer), snapshot_1 to \
      snapshot_5 (time to serialise a host's first to fifth snapshot)",
-    without_argument::<Snapshots>,
+    make_without_argument::<SnapshotMetrics>,
 );
 
 /// The metric names for a host's first five snapshots.
-const NAMES: [&str; 5] = ["snapshot_1", "snapshot_2", "snapshot_3", "snapshot_4", "snapshot_5"];
+const NTH_SNAPSHOT_METRIC_NAMES: [&str; 5] =
+    ["snapshot_1", "snapshot_2", "snapshot_3", "snapshot_4", "snapshot_5"];
 
 #[derive(Default)]
-struct Snapshots {
+struct SnapshotMetrics {
     taken: u64,
     /// The number of snapshots taken by each (group, host).
-    counts: BTreeMap<(u32, usize), usize>,
+    taken_by_replica: BTreeMap<(u32, usize), usize>,
     /// The longest serialisation time of any host's first snapshot, second snapshot, and so on.
-    nth_serialize_max: Vec<Time>,
-    longest: Time,
+    nth_serialize_time_max: Vec<Time>,
+    duration_max: Time,
     installed: u64,
 }
 
-impl Snapshots {
+impl SnapshotMetrics {
     fn record(&mut self, host: usize, event: &RaftEvent) {
         match event {
             RaftEvent::SnapshotFinished { group, took_ns, serialized_ns, .. } => {
                 self.taken += 1;
-                self.longest = self.longest.max(*took_ns);
-                let count = self.counts.entry((*group, host)).or_default();
-                if self.nth_serialize_max.len() == *count && *count < NAMES.len() {
-                    self.nth_serialize_max.push(0);
+                self.duration_max = self.duration_max.max(*took_ns);
+                let count = self.taken_by_replica.entry((*group, host)).or_default();
+                if self.nth_serialize_time_max.len() == *count
+                    && *count < NTH_SNAPSHOT_METRIC_NAMES.len()
+                {
+                    self.nth_serialize_time_max.push(0);
                 }
-                if let Some(longest) = self.nth_serialize_max.get_mut(*count) {
+                if let Some(longest) = self.nth_serialize_time_max.get_mut(*count) {
                     *longest = (*longest).max(*serialized_ns);
                 }
                 *count += 1;
@@ -54,23 +57,23 @@ impl Snapshots {
     }
 }
 
-impl Check for Snapshots {
+impl Check for SnapshotMetrics {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
             self.record(fact.host, event);
         }
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
-        let nth = NAMES.into_iter().zip(&self.nth_serialize_max);
-        let nth = nth.map(|(name, value)| Measure { name, value: *value, unit: Unit::Time });
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        let nth = NTH_SNAPSHOT_METRIC_NAMES.into_iter().zip(&self.nth_serialize_time_max);
+        let nth = nth.map(|(name, value)| Measure { name, value: *value, unit: MetricUnit::Time });
         let all = [
-            Measure { name: "snapshots", value: self.taken, unit: Unit::Count },
-            Measure { name: "snapshot_max", value: self.longest, unit: Unit::Time },
-            Measure { name: "snapshots_installed", value: self.installed, unit: Unit::Count },
+            Measure { name: "snapshots", value: self.taken, unit: MetricUnit::Count },
+            Measure { name: "snapshot_max", value: self.duration_max, unit: MetricUnit::Time },
+            Measure { name: "snapshots_installed", value: self.installed, unit: MetricUnit::Count },
         ];
         all.into_iter().chain(nth).collect()
     }
@@ -80,27 +83,27 @@ impl Check for Snapshots {
 mod tests {
     use super::*;
 
-    fn finished(took_ns: u64, serialized_ns: u64) -> RaftEvent {
+    fn snapshot_finished_event(took_ns: u64, serialized_ns: u64) -> RaftEvent {
         RaftEvent::SnapshotFinished { group: 0, index: 1, bytes: 1, took_ns, serialized_ns }
     }
 
     #[test]
     fn longest_is_kept_and_unfinished_snapshot_is_ignored() {
-        let mut check = Snapshots::default();
+        let mut check = SnapshotMetrics::default();
         for took_ns in [5, 9, 7] {
             check.record(0, &RaftEvent::SnapshotStarted { group: 0, index: 1, bytes: 1 });
-            check.record(0, &finished(took_ns, 0));
+            check.record(0, &snapshot_finished_event(took_ns, 0));
         }
         check.record(0, &RaftEvent::SnapshotStarted { group: 0, index: 2, bytes: 1 });
-        assert_eq!((check.taken, check.longest, check.installed), (3, 9, 0));
+        assert_eq!((check.taken, check.duration_max, check.installed), (3, 9, 0));
     }
 
     #[test]
     fn first_five_snapshots_report_the_slowest_host() {
-        let mut check = Snapshots::default();
+        let mut check = SnapshotMetrics::default();
         for (host, took_ns) in [(0, 4), (1, 6), (1, 2), (0, 3), (0, 1), (0, 1), (0, 8), (0, 99)] {
-            check.record(host, &finished(500, took_ns));
+            check.record(host, &snapshot_finished_event(500, took_ns));
         }
-        assert_eq!(check.nth_serialize_max, [6, 3, 1, 1, 8]);
+        assert_eq!(check.nth_serialize_time_max, [6, 3, 1, 1, 8]);
     }
 }

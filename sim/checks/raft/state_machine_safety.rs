@@ -9,76 +9,78 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::group::of_group;
-use crate::raft::log_matching::Window;
+use crate::raft::group::format_group_suffix;
+use crate::raft::log_matching::LogIndexWindow;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "all nodes apply the same entries in the same order, exactly once, and reach the same state",
-    without_argument::<StateMachineSafety>,
+    make_without_argument::<StateMachineSafety>,
 );
 
 #[derive(Clone, Copy)]
-struct State {
-    chain: u64,
-    hash: u64,
+struct AppliedState {
+    chain_hash: u64,
+    state_hash: u64,
     host: usize,
 }
 
 /// The state at each index of each group, and the applied index of each (group, host).
 #[derive(Default)]
 struct StateMachineSafety {
-    states: BTreeMap<u32, Window<State>>,
-    applied: BTreeMap<(u32, usize), u64>,
+    states: BTreeMap<u32, LogIndexWindow<AppliedState>>,
+    applied_indexes: BTreeMap<(u32, usize), u64>,
 }
 
 impl StateMachineSafety {
     fn on_recovery(&mut self, group: u32, host: usize, index: u64) {
-        self.applied.insert((group, host), index);
+        self.applied_indexes.insert((group, host), index);
     }
 
     fn on_apply(
         &mut self,
         group: u32,
         (first, last): (u64, u64),
-        state: State,
+        state: AppliedState,
     ) -> Result<(), Finding> {
-        let applied_index = self.applied.entry((group, state.host)).or_insert(0);
+        let applied_index = self.applied_indexes.entry((group, state.host)).or_insert(0);
         let before = std::mem::replace(applied_index, last);
         if first != before + 1 {
             let name = node_name(state.host);
-            let group = of_group(group);
+            let group = format_group_suffix(group);
             let text = format!(
                 "{name}{group} applied entries {first} to {last}, but its last applied index was \
                  {before}"
             );
-            return Err(Finding::at(state.host, text));
+            return Err(Finding::on_host(state.host, text));
         }
         self.check_state(group, last, state)
     }
 
-    fn on_snapshot(&mut self, group: u32, index: u64, state: State) -> Result<(), Finding> {
-        self.applied.insert((group, state.host), index);
+    fn on_snapshot(&mut self, group: u32, index: u64, state: AppliedState) -> Result<(), Finding> {
+        self.applied_indexes.insert((group, state.host), index);
         self.check_state(group, index, state)
     }
 
-    fn check_state(&mut self, group: u32, index: u64, state: State) -> Result<(), Finding> {
-        let Some(slot) = self.states.entry(group).or_default().slot(index) else { return Ok(()) };
+    fn check_state(&mut self, group: u32, index: u64, state: AppliedState) -> Result<(), Finding> {
+        let Some(slot) = self.states.entry(group).or_default().slide_to_slot(index) else {
+            return Ok(());
+        };
         let first = *slot.get_or_insert(state);
-        let what = if first.chain != state.chain {
+        let what = if first.chain_hash != state.chain_hash {
             "different entries"
-        } else if first.hash != state.hash {
+        } else if first.state_hash != state.state_hash {
             "the same entries, but have different states"
         } else {
             return Ok(());
         };
         let a = node_name(first.host);
         let b = node_name(state.host);
-        let group = of_group(group);
+        let group = format_group_suffix(group);
         let text = format!("{a} and {b}{group} applied {what} (up to index {index})");
         Err(Finding { hosts: vec![first.host, state.host], text })
     }
@@ -87,7 +89,7 @@ impl StateMachineSafety {
 impl Check for StateMachineSafety {
     hears!(RaftEvent; no Appended, AppendAcked, Committed);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let host = fact.host;
         match fact.get() {
             Some(RaftEvent::Recovered { group, snapshot_index, .. }) => {
@@ -95,11 +97,11 @@ impl Check for StateMachineSafety {
                 Ok(())
             }
             Some(RaftEvent::Applied { group, first, last, chain, state_hash }) => {
-                let state = State { chain: *chain, hash: *state_hash, host };
+                let state = AppliedState { chain_hash: *chain, state_hash: *state_hash, host };
                 self.on_apply(*group, (*first, *last), state)
             }
             Some(RaftEvent::SnapshotInstalled { group, index, chain, state_hash, .. }) => {
-                let state = State { chain: *chain, hash: *state_hash, host };
+                let state = AppliedState { chain_hash: *chain, state_hash: *state_hash, host };
                 self.on_snapshot(*group, *index, state)
             }
             _ => Ok(()),
@@ -111,28 +113,28 @@ impl Check for StateMachineSafety {
 mod tests {
     use super::*;
 
-    fn state(chain: u64, hash: u64, host: usize) -> State {
-        State { chain, hash, host }
+    fn applied_state(chain_hash: u64, state_hash: u64, host: usize) -> AppliedState {
+        AppliedState { chain_hash, state_hash, host }
     }
 
     #[test]
     fn same_state_by_log_snapshot_or_replay_passes() {
         let mut check = StateMachineSafety::default();
-        check.on_apply(0, (1, 4), state(40, 4, 0)).unwrap();
-        check.on_apply(0, (5, 9), state(90, 9, 0)).unwrap();
-        check.on_snapshot(0, 9, state(90, 9, 1)).unwrap();
-        check.on_apply(0, (10, 10), state(100, 10, 1)).unwrap();
+        check.on_apply(0, (1, 4), applied_state(40, 4, 0)).unwrap();
+        check.on_apply(0, (5, 9), applied_state(90, 9, 0)).unwrap();
+        check.on_snapshot(0, 9, applied_state(90, 9, 1)).unwrap();
+        check.on_apply(0, (10, 10), applied_state(100, 10, 1)).unwrap();
         check.on_recovery(0, 0, 4);
-        check.on_apply(0, (5, 10), state(100, 10, 0)).unwrap();
+        check.on_apply(0, (5, 10), applied_state(100, 10, 0)).unwrap();
     }
 
     #[test]
     fn different_entries_or_states_fail() {
         let mut check = StateMachineSafety::default();
-        check.on_apply(0, (1, 4), state(40, 4, 0)).unwrap();
-        let finding = check.on_apply(0, (1, 4), state(41, 4, 1)).unwrap_err();
+        check.on_apply(0, (1, 4), applied_state(40, 4, 0)).unwrap();
+        let finding = check.on_apply(0, (1, 4), applied_state(41, 4, 1)).unwrap_err();
         assert_eq!(finding.text, "n1 and n2 applied different entries (up to index 4)");
-        let finding = check.on_snapshot(0, 4, state(40, 5, 2)).unwrap_err();
+        let finding = check.on_snapshot(0, 4, applied_state(40, 5, 2)).unwrap_err();
         assert!(
             finding.text.contains("but have different states (up to index 4)"),
             "{}",
@@ -143,9 +145,9 @@ mod tests {
     #[test]
     fn repeated_or_skipped_entry_fails() {
         let mut check = StateMachineSafety::default();
-        check.on_apply(0, (1, 4), state(40, 4, 0)).unwrap();
-        let finding = check.on_apply(0, (4, 5), state(50, 5, 0)).unwrap_err();
+        check.on_apply(0, (1, 4), applied_state(40, 4, 0)).unwrap();
+        let finding = check.on_apply(0, (4, 5), applied_state(50, 5, 0)).unwrap_err();
         assert_eq!(finding.text, "n1 applied entries 4 to 5, but its last applied index was 4");
-        assert!(check.on_apply(0, (7, 8), state(80, 8, 0)).is_err());
+        assert!(check.on_apply(0, (7, 8), applied_state(80, 8, 0)).is_err());
     }
 }

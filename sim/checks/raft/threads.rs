@@ -4,44 +4,44 @@
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures consensus loop delays: thread_late_max (the longest), thread_late_count (how many \
      exceeded the heartbeat interval)",
-    without_argument::<Threads>,
+    make_without_argument::<LoopDelayMetrics>,
 );
 
 #[derive(Default)]
-struct Threads {
+struct LoopDelayMetrics {
     max_delay: Time,
-    count: u64,
+    late_count: u64,
 }
 
-impl Threads {
+impl LoopDelayMetrics {
     fn record_delay(&mut self, delay: Time) {
         self.max_delay = self.max_delay.max(delay);
-        self.count += 1;
+        self.late_count += 1;
     }
 }
 
-impl Check for Threads {
+impl Check for LoopDelayMetrics {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::ThreadLate { late_ns, .. }) = fact.get() {
             self.record_delay(*late_ns);
         }
         Ok(())
     }
 
-    fn measures(&self, _: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         vec![
-            Measure { name: "thread_late_max", value: self.max_delay, unit: Unit::Time },
-            Measure { name: "thread_late_count", value: self.count, unit: Unit::Count },
+            Measure { name: "thread_late_max", value: self.max_delay, unit: MetricUnit::Time },
+            Measure { name: "thread_late_count", value: self.late_count, unit: MetricUnit::Count },
         ]
     }
 }
@@ -52,9 +52,9 @@ mod tests {
 
     #[test]
     fn longest_delay_is_kept() {
-        let mut check = Threads::default();
+        let mut check = LoopDelayMetrics::default();
         check.record_delay(700);
         check.record_delay(80);
-        assert_eq!((check.max_delay, check.count), (700, 2));
+        assert_eq!((check.max_delay, check.late_count), (700, 2));
     }
 }

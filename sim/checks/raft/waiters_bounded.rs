@@ -8,19 +8,19 @@
 //! can go unnoticed. Connections are counted only as tasks, and `in_flight_bounded` covers bytes.
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always;
+use crate::common::entry::always_check;
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "a node never has more tasks, or more requests waiting for a proposal or read, than the \
      number in parentheses",
-    make,
+    make_check,
 );
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `waiters_bounded(500)`";
     let text = argument.ok_or(format!("a limit is required, {example}"))?;
     let limit = text
@@ -38,7 +38,7 @@ struct WaitersBounded {
 }
 
 impl WaitersBounded {
-    fn verify(&self, fact: &Fact<'_>, tasks: u64) -> Result<(), Finding> {
+    fn check_tasks_and_waiters(&self, fact: &ObservedEvent<'_>, tasks: u64) -> Result<(), Finding> {
         let (count, what) = match fact.get() {
             Some(RaftEvent::WaitersGrew { count, .. }) if *count > tasks => {
                 (*count, "requests that wait for their outcome")
@@ -50,16 +50,16 @@ impl WaitersBounded {
         }
         let name = node_name(fact.host);
         let limit = self.limit;
-        Err(Finding::at(fact.host, format!("{name} has {count} {what}; the limit is {limit}")))
+        Err(Finding::on_host(fact.host, format!("{name} has {count} {what}; the limit is {limit}")))
     }
 }
 
 impl Check for WaitersBounded {
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if fact.host >= view.nodes() {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        if fact.host >= view.node_count() {
             return Ok(());
         }
-        self.verify(fact, view.tasks(fact.host) as u64)
+        self.check_tasks_and_waiters(fact, view.task_count(fact.host) as u64)
     }
 }
 
@@ -71,16 +71,18 @@ mod tests {
 
     #[test]
     fn argument_must_be_a_positive_number() {
-        assert!(make(Some("500")).is_ok());
-        assert!(make(None).err().expect("refused").contains("waiters_bounded(500)"));
-        assert!(make(Some("0")).is_err() && make(Some("many")).is_err());
+        assert!(make_check(Some("500")).is_ok());
+        assert!(make_check(None).err().expect("refused").contains("waiters_bounded(500)"));
+        assert!(make_check(Some("0")).is_err() && make_check(Some("many")).is_err());
     }
 
     #[test]
     fn tasks_and_waiters_may_reach_but_not_exceed_limit() {
         let check = WaitersBounded { limit: 100 };
         let judge = |event: &dyn host::Event, tasks| {
-            check.verify(&Fact { at: 1, host: 2, boot: 1, event }, tasks).map_err(|f| f.text)
+            check
+                .check_tasks_and_waiters(&ObservedEvent { at: 1, host: 2, boot: 1, event }, tasks)
+                .map_err(|f| f.text)
         };
         let booted = KernelEvent::Booted { boot: 1 };
         let grew = |count| RaftEvent::WaitersGrew { group: 1, count };

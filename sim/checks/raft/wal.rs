@@ -7,41 +7,41 @@
 //! segment.
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures log files and power losses: wal_segments_max and wal_bytes_max (peak files and \
      bytes on one node), tails_lost (power losses that discarded bytes), lost_bytes (total \
      discarded), tail_cuts (torn log tails truncated at boot)",
-    without_argument::<Wal>,
+    make_without_argument::<WalMetrics>,
 );
 
 /// The directory of a node's log files.
 pub(crate) const WAL_DIR: &str = "wal/";
 
 #[derive(Default)]
-struct Wal {
+struct WalMetrics {
     /// The peak number of segments on one node.
-    segments: u64,
+    peak_segments: u64,
     /// The peak log size on one node.
-    bytes: u64,
-    tails_lost: u64,
+    peak_bytes: u64,
+    lossy_power_losses: u64,
     lost_bytes: u64,
-    tail_cuts: u64,
+    torn_tails_truncated: u64,
 }
 
-impl Wal {
+impl WalMetrics {
     fn record_size(&mut self, segments: u64, bytes: u64) {
-        self.segments = self.segments.max(segments);
-        self.bytes = self.bytes.max(bytes);
+        self.peak_segments = self.peak_segments.max(segments);
+        self.peak_bytes = self.peak_bytes.max(bytes);
     }
 
     fn record_power_loss(&mut self, lost: u64) {
-        self.tails_lost += u64::from(lost > 0);
+        self.lossy_power_losses += u64::from(lost > 0);
         self.lost_bytes += lost;
     }
 
@@ -49,27 +49,27 @@ impl Wal {
     fn metrics(&self, bytes_at_end: u64) -> Vec<Measure> {
         let metric = |name, value, unit| Measure { name, value, unit };
         vec![
-            metric("wal_segments_max", self.segments, Unit::Count),
-            metric("wal_bytes_max", self.bytes.max(bytes_at_end), Unit::Bytes),
-            metric("tails_lost", self.tails_lost, Unit::Count),
-            metric("lost_bytes", self.lost_bytes, Unit::Bytes),
-            metric("tail_cuts", self.tail_cuts, Unit::Count),
+            metric("wal_segments_max", self.peak_segments, MetricUnit::Count),
+            metric("wal_bytes_max", self.peak_bytes.max(bytes_at_end), MetricUnit::Bytes),
+            metric("tails_lost", self.lossy_power_losses, MetricUnit::Count),
+            metric("lost_bytes", self.lost_bytes, MetricUnit::Bytes),
+            metric("tail_cuts", self.torn_tails_truncated, MetricUnit::Count),
         ]
     }
 }
 
-impl Check for Wal {
+impl Check for WalMetrics {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::WalRolled { segments, .. }) => {
-                self.record_size(*segments, view.bytes_below(fact.host, WAL_DIR));
+                self.record_size(*segments, view.file_bytes_with_prefix(fact.host, WAL_DIR));
             }
             Some(RaftEvent::SnapshotFinished { .. }) => {
-                self.record_size(0, view.bytes_below(fact.host, WAL_DIR));
+                self.record_size(0, view.file_bytes_with_prefix(fact.host, WAL_DIR));
             }
-            Some(RaftEvent::TailCut { .. }) => self.tail_cuts += 1,
+            Some(RaftEvent::TailCut { .. }) => self.torn_tails_truncated += 1,
             _ => {}
         }
         if let Some(KernelEvent::PowerLost { lost, .. }) = fact.get() {
@@ -78,8 +78,9 @@ impl Check for Wal {
         Ok(())
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let at_end = (0..view.nodes()).map(|host| view.bytes_below(host, WAL_DIR)).max();
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
+        let at_end =
+            (0..view.node_count()).map(|host| view.file_bytes_with_prefix(host, WAL_DIR)).max();
         self.metrics(at_end.unwrap_or(0))
     }
 }
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn peak_log_size_and_total_loss_are_kept() {
-        let mut check = Wal::default();
+        let mut check = WalMetrics::default();
         check.record_size(2, 900);
         check.record_size(3, 100);
         check.record_power_loss(0);
@@ -101,12 +102,12 @@ mod tests {
 
     #[test]
     fn description_lists_every_metric() {
-        assert!(Wal::default().metrics(0).iter().all(|m| WORD.about.contains(m.name)));
+        assert!(WalMetrics::default().metrics(0).iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 
     #[test]
     fn final_log_size_counts_towards_peak() {
-        let mut check = Wal::default();
+        let mut check = WalMetrics::default();
         check.record_size(1, 110);
         assert_eq!(check.metrics(4_000)[1].value, 4_000);
     }

@@ -9,52 +9,52 @@
 
 use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, View};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always;
+use crate::common::entry::always_check;
 use crate::common::node::node_name;
 use crate::raft::wal::WAL_DIR;
 
-pub const WORD: CheckDefinition =
-    always("a node's log files never exceed the size in parentheses", make);
+pub const DEFINITION: CheckDefinition =
+    always_check("a node's log files never exceed the size in parentheses", make_check);
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `wal_bounded(2MB)`";
     let text = argument.ok_or(format!("a size is required, {example}"))?;
-    let limit = parse_size(text)?;
-    if limit.0 == 0 {
+    let max_size = parse_size(text)?;
+    if max_size.0 == 0 {
         return Err(format!("the size must be greater than 0, {example}"));
     }
-    Ok(Box::new(WalBounded { limit }))
+    Ok(Box::new(WalBounded { max_size }))
 }
 
 struct WalBounded {
-    limit: Size,
+    max_size: Size,
 }
 
 impl WalBounded {
     fn check_size(&self, host: usize, bytes: u64) -> Result<(), Finding> {
-        let over = bytes.saturating_sub(self.limit.0);
+        let over = bytes.saturating_sub(self.max_size.0);
         if over == 0 {
             return Ok(());
         }
         let name = node_name(host);
-        let limit = show_size(self.limit);
+        let limit = show_size(self.max_size);
         let text = format!(
             "the log files of {name} take {bytes} bytes, {over} more than the limit of {limit}"
         );
-        Err(Finding::at(host, text))
+        Err(Finding::on_host(host, text))
     }
 }
 
 impl Check for WalBounded {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
-                self.check_size(fact.host, view.bytes_below(fact.host, WAL_DIR))
+                self.check_size(fact.host, view.file_bytes_with_prefix(fact.host, WAL_DIR))
             }
             _ => Ok(()),
         }
@@ -67,15 +67,15 @@ mod tests {
 
     #[test]
     fn argument_must_be_a_positive_size_with_unit() {
-        assert!(make(Some("2MB")).is_ok());
-        assert!(make(None).err().expect("refused").contains("wal_bounded(2MB)"));
-        assert!(make(Some("2000")).err().expect("refused").contains("no unit"));
-        assert!(make(Some("0B")).is_err());
+        assert!(make_check(Some("2MB")).is_ok());
+        assert!(make_check(None).err().expect("refused").contains("wal_bounded(2MB)"));
+        assert!(make_check(Some("2000")).err().expect("refused").contains("no unit"));
+        assert!(make_check(Some("0B")).is_err());
     }
 
     #[test]
     fn log_may_reach_but_not_exceed_limit() {
-        let check = WalBounded { limit: Size(2_000_000) };
+        let check = WalBounded { max_size: Size(2_000_000) };
         check.check_size(1, 2_000_000).unwrap();
         let finding = check.check_size(1, 2_000_096).unwrap_err();
         assert_eq!(

@@ -4,32 +4,35 @@
 //! Each node that finds the duplicate in its log counts. Events after the final fault do not count.
 //! `exactly_once` checks that no command is executed twice.
 
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition =
-    sometimes("a client's duplicate command was answered from its session", |a| {
-        event_counter::<StoreEvent>(a, is_match)
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a client's duplicate command was answered from its session", |a| {
+        event_counter::<StoreEvent>(a, is_duplicate_command)
     });
 
-fn is_match(fact: &Fact<'_>) -> bool {
+fn is_duplicate_command(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(StoreEvent::Repeated { .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn duplicate_counts_but_first_execution_does_not() {
         let done = StoreEvent::Done { session: 7, op: 1, index: 20 };
         let again = StoreEvent::Repeated { session: 7, op: 1, index: 24 };
-        assert_eq!(count(is_match, &[(0, &done), (1, &done)]), 0);
-        assert_eq!(count(is_match, &[(0, &done), (0, &again), (1, &again)]), 2);
+        assert_eq!(count_matching_events(is_duplicate_command, &[(0, &done), (1, &done)]), 0);
+        assert_eq!(
+            count_matching_events(is_duplicate_command, &[(0, &done), (0, &again), (1, &again)]),
+            2
+        );
     }
 }

@@ -12,18 +12,18 @@
 
 use std::collections::BTreeMap;
 
-use seed::check::{Check, Fact, Finding, View};
-use seed::evidence::Evidence;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::entry::{always, without_argument};
+use crate::common::entry::{always_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "each operation of a client session takes effect at exactly one log index, on all nodes and \
      across restarts",
-    without_argument::<ExactlyOnce>,
+    make_without_argument::<ExactlyOnce>,
 );
 
 /// The number of recent operations per session that are tracked individually.
@@ -31,24 +31,24 @@ const RECENT_OPS_MAX: usize = 64;
 
 /// The log index at which an operation was applied, and the host that applied it.
 #[derive(Clone, Copy)]
-struct AppliedAt {
+struct AppliedIndexAndHost {
     index: u64,
     host: usize,
 }
 
 /// The operations that one session has applied.
 #[derive(Default)]
-struct Session {
-    recent: BTreeMap<u64, AppliedAt>,
+struct SessionAppliedOps {
+    recent: BTreeMap<u64, AppliedIndexAndHost>,
     /// A summary of the operations older than `recent`: the highest operation number and the
     /// highest log index.
-    older: Option<(u64, u64)>,
+    older_max_op_and_index: Option<(u64, u64)>,
     /// How many distinct operations took effect.
-    applied: u64,
+    distinct_count: u64,
 }
 
-impl Session {
-    fn record(&mut self, op: u64, applied_at: AppliedAt) -> Result<(), String> {
+impl SessionAppliedOps {
+    fn record(&mut self, op: u64, applied_at: AppliedIndexAndHost) -> Result<(), String> {
         if let Some(first) = self.recent.get(&op) {
             let index = first.index;
             let name = node_name(first.host);
@@ -58,7 +58,7 @@ impl Session {
                 Err(format!("which {name} had already applied at index {index}"))
             };
         }
-        if let Some((max_op, index)) = self.older
+        if let Some((max_op, index)) = self.older_max_op_and_index
             && op <= max_op
         {
             return if applied_at.index <= index {
@@ -71,12 +71,13 @@ impl Session {
             };
         }
         self.recent.insert(op, applied_at);
-        self.applied += 1;
+        self.distinct_count += 1;
         if self.recent.len() > RECENT_OPS_MAX {
             let (op, applied_at) = self.recent.pop_first().expect("the map is not empty");
-            let index =
-                self.older.map_or(applied_at.index, |(_, index)| index.max(applied_at.index));
-            self.older = Some((op, index));
+            let index = self
+                .older_max_op_and_index
+                .map_or(applied_at.index, |(_, index)| index.max(applied_at.index));
+            self.older_max_op_and_index = Some((op, index));
         }
         Ok(())
     }
@@ -84,18 +85,23 @@ impl Session {
 
 #[derive(Default)]
 struct ExactlyOnce {
-    sessions: BTreeMap<u64, Session>,
+    sessions: BTreeMap<u64, SessionAppliedOps>,
 }
 
 impl ExactlyOnce {
-    fn on_apply(&mut self, session: u64, op: u64, applied_at: AppliedAt) -> Result<(), Finding> {
+    fn on_apply(
+        &mut self,
+        session: u64,
+        op: u64,
+        applied_at: AppliedIndexAndHost,
+    ) -> Result<(), Finding> {
         let result = self.sessions.entry(session).or_default().record(op, applied_at);
         result.map_err(|why| {
             let name = node_name(applied_at.host);
             let index = applied_at.index;
             let text =
                 format!("{name} applied op {op} of session {session} at index {index}, {why}");
-            Finding::at(applied_at.host, text)
+            Finding::on_host(applied_at.host, text)
         })
     }
 }
@@ -103,20 +109,22 @@ impl ExactlyOnce {
 impl Check for ExactlyOnce {
     hears!(StoreEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(StoreEvent::Done { session, op, index }) => {
-                self.on_apply(*session, *op, AppliedAt { index: *index, host: fact.host })
+                self.on_apply(*session, *op, AppliedIndexAndHost { index: *index, host: fact.host })
             }
             _ => Ok(()),
         }
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        let applied = self.sessions.values().map(|session| session.applied).sum();
-        let evidence = Evidence::default().count(applied, "writes applied exactly once");
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        let applied = self.sessions.values().map(|session| session.distinct_count).sum();
+        let evidence = CheckEvidence::default().with_count(applied, "writes applied exactly once");
         match applied {
-            0 => evidence.gap("`exactly_once` checked nothing: no write of a session was applied"),
+            0 => evidence.with_vacuity_reason(
+                "`exactly_once` checked nothing: no write of a session was applied",
+            ),
             _ => evidence,
         }
     }
@@ -127,37 +135,38 @@ mod tests {
     use super::*;
 
     /// Runs the check on events given as (host, session, op, index).
-    fn run(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
+    fn run_check(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
         let mut check = ExactlyOnce::default();
         facts.iter().try_for_each(|(host, session, op, index)| {
-            check.on_apply(*session, *op, AppliedAt { index: *index, host: *host })
+            check.on_apply(*session, *op, AppliedIndexAndHost { index: *index, host: *host })
         })
     }
 
     #[test]
     fn same_index_on_all_nodes_and_in_replays_passes() {
-        run(&[(0, 7, 1, 20), (1, 7, 1, 20), (0, 7, 2, 22), (0, 7, 1, 20), (2, 9, 1, 21)]).unwrap();
+        run_check(&[(0, 7, 1, 20), (1, 7, 1, 20), (0, 7, 2, 22), (0, 7, 1, 20), (2, 9, 1, 21)])
+            .unwrap();
     }
 
     #[test]
     fn different_index_fails() {
-        let finding = run(&[(0, 7, 1, 20), (1, 7, 1, 31)]).unwrap_err();
+        let finding = run_check(&[(0, 7, 1, 20), (1, 7, 1, 31)]).unwrap_err();
         assert_eq!(
             finding.text,
             "n2 applied op 1 of session 7 at index 31, which n1 had already applied at index 20"
         );
-        assert!(run(&[(0, 7, 1, 20), (0, 7, 2, 21), (0, 7, 1, 22)]).is_err());
+        assert!(run_check(&[(0, 7, 1, 20), (0, 7, 2, 21), (0, 7, 1, 22)]).is_err());
     }
 
     #[test]
     fn old_operation_may_be_replayed_but_not_repeated() {
         let ops: Vec<(usize, u64, u64, u64)> = (1..=200).map(|op| (0, 7, op, 10 * op)).collect();
-        run(&[&ops[..], &ops[..]].concat()).expect("a replay from the beginning");
-        let finding = run(&[&ops[..], &[(3, 7, 2, 2_001)]].concat()).unwrap_err();
+        run_check(&[&ops[..], &ops[..]].concat()).expect("a replay from the beginning");
+        let finding = run_check(&[&ops[..], &[(3, 7, 2, 2_001)]].concat()).unwrap_err();
         assert!(finding.text.ends_with("up to 136 were applied by index 1360"), "{finding:?}");
         let mut check = ExactlyOnce::default();
         for (host, session, op, index) in ops {
-            check.on_apply(session, op, AppliedAt { index, host }).unwrap();
+            check.on_apply(session, op, AppliedIndexAndHost { index, host }).unwrap();
         }
         assert_eq!(check.sessions[&7].recent.len(), RECENT_OPS_MAX);
     }

@@ -10,59 +10,62 @@
 //! disk.
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures the store's table and batches: table_written_bytes, table_bytes_max, disk_used_max \
      (all files) and written_bytes (log, table and snapshots), each as the maximum over all \
      nodes; batch_mean (commands per batch) and batches_given_up (not applied in time); for \
      encoded values, log_ratio (value bytes per log byte) and write_amplification (bytes written \
      per value byte); applied_after_close (nodes that applied a command after closing their \
      table)",
-    without_argument::<Tables>,
+    make_without_argument::<StoreTableMetrics>,
 );
 
 /// The directory of a node's table files.
 const TABLE_DIR: &str = "table/";
 
 #[derive(Default)]
-struct Tables {
+struct StoreTableMetrics {
     /// The peak size of one node's table.
-    table: u64,
+    peak_table_bytes: u64,
     /// The peak size of all files of one node.
-    disk: u64,
+    peak_disk_bytes: u64,
     batches: u64,
-    commands: u64,
-    given_up: u64,
+    batched_commands: u64,
+    batches_timed_out: u64,
     /// The size of the encoded values before encoding.
-    raw: u64,
+    unencoded_value_bytes: u64,
     /// The number of boots in which a command was applied to a closed table.
-    after_close: u64,
+    applied_after_close: u64,
 }
 
-impl Tables {
+impl StoreTableMetrics {
     fn record_sizes(&mut self, table: u64, disk: u64) {
-        self.table = self.table.max(table);
-        self.disk = self.disk.max(disk);
+        self.peak_table_bytes = self.peak_table_bytes.max(table);
+        self.peak_disk_bytes = self.peak_disk_bytes.max(disk);
     }
 
-    fn sample_sizes(&mut self, view: &View<'_>, host: usize) {
-        self.record_sizes(view.bytes_below(host, TABLE_DIR), view.bytes_below(host, ""));
+    fn sample_sizes(&mut self, view: &CheckView<'_>, host: usize) {
+        self.record_sizes(
+            view.file_bytes_with_prefix(host, TABLE_DIR),
+            view.file_bytes_with_prefix(host, ""),
+        );
     }
 
     fn record(&mut self, event: &StoreEvent) {
         match event {
             StoreEvent::Batched { commands, .. } => {
                 self.batches += 1;
-                self.commands += commands;
+                self.batched_commands += commands;
             }
-            StoreEvent::BatchGivenUp { .. } => self.given_up += 1,
-            StoreEvent::Encoded { raw, .. } => self.raw += raw,
-            StoreEvent::AppliedAfterClose { .. } => self.after_close += 1,
+            StoreEvent::BatchGivenUp { .. } => self.batches_timed_out += 1,
+            StoreEvent::Encoded { raw, .. } => self.unencoded_value_bytes += raw,
+            StoreEvent::AppliedAfterClose { .. } => self.applied_after_close += 1,
             _ => {}
         }
     }
@@ -73,35 +76,35 @@ impl Tables {
         let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = Vec::new();
         if table_written > 0 {
-            out.push(metric("table_written_bytes", table_written, Unit::Bytes));
-            out.push(metric("table_bytes_max", self.table, Unit::Bytes));
+            out.push(metric("table_written_bytes", table_written, MetricUnit::Bytes));
+            out.push(metric("table_bytes_max", self.peak_table_bytes, MetricUnit::Bytes));
         }
-        out.push(metric("disk_used_max", self.disk, Unit::Bytes));
-        out.push(metric("applied_after_close", self.after_close, Unit::Count));
-        let batch = (self.commands * 1000).checked_div(self.batches);
+        out.push(metric("disk_used_max", self.peak_disk_bytes, MetricUnit::Bytes));
+        out.push(metric("applied_after_close", self.applied_after_close, MetricUnit::Count));
+        let batch = (self.batched_commands * 1000).checked_div(self.batches);
         if let Some(value) = batch {
-            out.push(metric("batch_mean", value, Unit::Ratio));
-            out.push(metric("batches_given_up", self.given_up, Unit::Count));
+            out.push(metric("batch_mean", value, MetricUnit::Ratio));
+            out.push(metric("batches_given_up", self.batches_timed_out, MetricUnit::Count));
         }
-        out.push(metric("written_bytes", written, Unit::Bytes));
-        if self.raw > 0 {
+        out.push(metric("written_bytes", written, MetricUnit::Bytes));
+        if self.unencoded_value_bytes > 0 {
             let ratio = |of: u64, to: u64| {
                 let thousandths = (u128::from(of) * 1000).checked_div(u128::from(to));
                 thousandths.map(|value| u64::try_from(value).unwrap_or(u64::MAX))
             };
-            let of_log = ratio(self.raw, log_written);
-            out.extend(of_log.map(|value| metric("log_ratio", value, Unit::Ratio)));
-            let of_all = ratio(written, self.raw);
-            out.extend(of_all.map(|value| metric("write_amplification", value, Unit::Ratio)));
+            let of_log = ratio(self.unencoded_value_bytes, log_written);
+            out.extend(of_log.map(|value| metric("log_ratio", value, MetricUnit::Ratio)));
+            let of_all = ratio(written, self.unencoded_value_bytes);
+            out.extend(of_all.map(|value| metric("write_amplification", value, MetricUnit::Ratio)));
         }
         out
     }
 }
 
-impl Check for Tables {
+impl Check for StoreTableMetrics {
     hears!(RaftEvent, StoreEvent; no entries);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
                 self.sample_sizes(view, fact.host);
@@ -116,17 +119,17 @@ impl Check for Tables {
         Ok(())
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
-        let nodes = 0..view.nodes();
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
+        let nodes = 0..view.node_count();
         let max_of = |of: &dyn Fn(usize) -> u64| nodes.clone().map(of).max().unwrap_or(0);
-        let mut end = Tables { ..*self };
+        let mut end = StoreTableMetrics { ..*self };
         end.record_sizes(
-            max_of(&|host| view.bytes_below(host, TABLE_DIR)),
-            max_of(&|host| view.bytes_below(host, "")),
+            max_of(&|host| view.file_bytes_with_prefix(host, TABLE_DIR)),
+            max_of(&|host| view.file_bytes_with_prefix(host, "")),
         );
-        let written = |class| move |host| view.written(host, class);
+        let written = |class| move |host| view.written_bytes(host, class);
         let layers = ["wal", "snapshot", "table"];
-        let sum = |host| layers.iter().map(|class| view.written(host, class)).sum();
+        let sum = |host| layers.iter().map(|class| view.written_bytes(host, class)).sum();
         end.metrics(max_of(&written("table")), max_of(&written("wal")), max_of(&sum))
     }
 }
@@ -135,13 +138,13 @@ impl Check for Tables {
 mod tests {
     use super::*;
 
-    fn value(all: &[Measure], name: &str) -> Option<u64> {
+    fn metric_value(all: &[Measure], name: &str) -> Option<u64> {
         all.iter().find(|m| m.name == name).map(|m| m.value)
     }
 
     #[test]
     fn batch_mean_and_byte_ratios_are_computed() {
-        let mut check = Tables::default();
+        let mut check = StoreTableMetrics::default();
         check.record(&StoreEvent::Batched { commands: 4, bytes: 9 });
         check.record(&StoreEvent::Batched { commands: 5, bytes: 9 });
         check.record(&StoreEvent::Encoded { raw: 850, body: 10 });
@@ -150,21 +153,21 @@ mod tests {
         check.record_sizes(7, 20);
         check.record_sizes(5, 30);
         let all = check.metrics(40, 10, 1_700);
-        assert_eq!(value(&all, "batch_mean"), Some(4_500));
-        assert_eq!(value(&all, "log_ratio"), Some(85_000));
-        assert_eq!(value(&all, "write_amplification"), Some(2_000));
-        assert_eq!(value(&all, "applied_after_close"), Some(1));
-        assert_eq!(value(&all, "batches_given_up"), Some(1));
+        assert_eq!(metric_value(&all, "batch_mean"), Some(4_500));
+        assert_eq!(metric_value(&all, "log_ratio"), Some(85_000));
+        assert_eq!(metric_value(&all, "write_amplification"), Some(2_000));
+        assert_eq!(metric_value(&all, "applied_after_close"), Some(1));
+        assert_eq!(metric_value(&all, "batches_given_up"), Some(1));
         assert_eq!(
-            (value(&all, "table_bytes_max"), value(&all, "disk_used_max")),
+            (metric_value(&all, "table_bytes_max"), metric_value(&all, "disk_used_max")),
             (Some(7), Some(30))
         );
-        assert!(all.iter().all(|m| WORD.about.contains(m.name)));
+        assert!(all.iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 
     #[test]
     fn metrics_without_data_are_absent() {
-        let all = Tables::default().metrics(0, 900, 900);
+        let all = StoreTableMetrics::default().metrics(0, 900, 900);
         let names: Vec<&str> = all.iter().map(|m| m.name).collect();
         assert_eq!(names, ["disk_used_max", "applied_after_close", "written_bytes"]);
     }

@@ -8,14 +8,14 @@ mod values;
 
 use clap::ValueEnum;
 
-pub use changes::{ChangeArgs, CheckFlags};
+pub use changes::{CheckFlags, RunChangeArgs};
 pub use findings::FindingsArgs;
-pub use runner::{Runner, ToleranceArgs};
-pub use values::{seed, seeds, setting, size};
+pub use runner::{SweepRunnerArgs, ToleranceArgs};
+pub use values::{parse_memory_limit, parse_seed, parse_seed_range, setting};
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub enum OutputFormat {
     /// Human-readable text.
     Human,
     /// One JSON object per line.

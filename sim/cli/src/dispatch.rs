@@ -20,126 +20,129 @@ use crate::help;
 /// The parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "cargo wavetank", bin_name = "cargo wavetank", version)]
-struct Arguments {
+struct CommandLine {
     /// The command to run.
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<CliCommand>,
 }
 
 /// The available commands.
 #[derive(Debug, Subcommand)]
-enum Command {
+enum CliCommand {
     /// Run a demo of failures and their fixes (the default command).
-    Tour(tour::Tour),
+    Tour(tour::TourArgs),
     /// Browse published outages by symptom, and simulate them with and without their fixes.
-    Incidents(incidents::Args),
+    Incidents(incidents::IncidentsArgs),
     /// Test an unmodified program under crashes, power loss, and disk and network faults.
-    Storm(storm::Args),
+    Storm(storm::StormArgs),
     /// List the unsupported syscalls that a program may make, without running it.
-    CheckProgram(check_program::Args),
+    CheckProgram(check_program::CheckProgramArgs),
     /// List scenarios, studies, nodes, workloads, faults, checks, injected bugs and metrics.
-    List(list::List),
+    List(list::ListArgs),
     /// Describe a name or term, and its parameters.
-    Explain(explain::Args),
+    Explain(explain::ExplainArgs),
     /// Print a scenario's effective settings and where each comes from.
-    Show(show::Show),
+    Show(show::ShowArgs),
     /// Run a scenario with one seed and print its timeline; --why finds the cause of a failure.
-    Run(run::Run),
+    Run(run::RunArgs),
     /// Check determinism: run a seed three times, once in a perturbed process.
-    Verify(verify::Verify),
+    Verify(verify::VerifyArgs),
     /// Show the first event at which two runs diverge, per host.
-    Diff(diff::Args),
+    Diff(diff::DiffArgs),
     /// Show tasks, files, links and each node's latest events at a given time.
-    State(state::Args),
+    State(state::StateArgs),
     /// Find the point in time after which a seed's failure was inevitable.
-    Cause(cause::Args),
+    Cause(cause::CauseArgs),
     /// Reduce a failing seed to a smaller fault plan with the same failure.
-    Shrink(shrink::Shrink),
+    Shrink(shrink::ShrinkArgs),
     /// Run one scenario, or all of them, with many seeds.
-    Sweep(sweep::Args),
+    Sweep(sweep::SweepArgs),
     /// Combine the shards of a sweep and summarise the results.
-    Merge(merge::Merge),
+    Merge(merge::MergeArgs),
     /// Measure how many seeds it takes to catch each injected bug.
-    Plants(plants::Args),
+    Plants(plants::PlantsArgs),
     /// Check recorded histories (such as Jepsen's) for linearizability or other consistency.
-    Judge(judge::Judge),
+    Judge(judge::JudgeArgs),
     /// Measure your disk, network and timers, and write a hardware profile.
-    Probe(probe::Args),
+    Probe(probe::ProbeArgs),
     /// Recommend a heartbeat interval and election timeout for your hardware.
-    Tune(tune::Args),
+    Tune(tune::TuneArgs),
     /// Compare a real and a simulated cluster under the same workload and leader kills.
-    Compare(compare::Args),
+    Compare(compare::CompareArgs),
     /// Run a scenario over a grid of settings; get a table, a recommendation and a heat map.
-    Study(study::Args),
+    Study(study::StudyArgs),
     /// Compare the figures in published reports with simulated results.
-    Reproduce(reproduce::Args),
+    Reproduce(reproduce::ReproduceArgs),
     /// Regenerate results/, or check that it is up to date.
     #[command(alias = "bless")]
-    UpdateResults(update_results::Args),
+    UpdateResults(update_results::UpdateResultsArgs),
     /// Measure the CPU cost of node operations on this machine.
-    Calibrate(calibrate::Args),
+    Calibrate(calibrate::CalibrateArgs),
     #[command(flatten)]
-    Man(man::Man),
+    Man(man::ManOrCompletionsCommand),
     /// Run one seed in a separate process, for `verify`.
     #[command(hide = true)]
-    Witness(witness::Witness),
+    Witness(witness::WitnessArgs),
 }
 
 /// Parses the process's arguments and runs the command.
 pub fn main(session: &Session) -> Result<i32, Error> {
     let program = session.registry.program();
-    let command = Arguments::command();
+    let command = CommandLine::command();
     // clap's `help` command takes only the names of commands.
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     if let [first, second] = &arguments[..]
         && ["help", "--help", "-h"].iter().any(|name| first == name)
         && second == "--all"
     {
-        terminal::out(&help::help(program, &command, true));
+        terminal::print_stdout(&help::format_top_level_help(program, &command, true));
         return Ok(exit::OK);
     }
-    let help = help::help(program, &command, false);
+    let help = help::format_top_level_help(program, &command, false);
     let matches = command.bin_name(program).override_help(help).try_get_matches();
-    match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
-        Ok(Arguments { command: Some(command) }) => dispatch(session, command),
-        Ok(Arguments { command: None }) => tour::tour(session, &tour::Tour::default()),
+    match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
+        Ok(CommandLine { command: Some(command) }) => dispatch(session, command),
+        Ok(CommandLine { command: None }) => tour::cmd_tour(session, &tour::TourArgs::default()),
         Err(error) => Ok(report_clap_error(&error)),
     }
 }
 
-fn dispatch(session: &Session, command: Command) -> Result<i32, Error> {
+fn dispatch(session: &Session, command: CliCommand) -> Result<i32, Error> {
     match command {
-        Command::Tour(args) => tour::tour(session, &args),
-        Command::CheckProgram(args) => check_program::check_program(&args),
-        Command::Storm(args) => storm::storm(session, &args),
-        Command::List(args) => list::list(session, &args),
-        Command::Explain(args) => explain::explain(session, &args),
-        Command::Show(args) => show::show(session, &args),
-        Command::Run(args) => run::run(session, &args),
-        Command::Verify(args) => verify::verify(session, &args),
-        Command::Shrink(args) => shrink::shrink(session, &args),
-        Command::Sweep(args) => sweep::sweep(session, &args),
-        Command::Merge(args) => merge::merge(session, &args),
-        Command::Judge(args) => judge::judge(&args),
-        Command::Incidents(args) => incidents::incidents(session, &args),
-        Command::Plants(args) => plants::plants(session, &args),
-        Command::Reproduce(args) => reproduce::reproduce(session, &args),
-        Command::UpdateResults(args) => update_results::update_results(session, &args),
-        Command::Probe(args) => probe::probe(session, &args),
-        Command::Tune(args) => tune::tune(session, &args),
-        Command::Compare(args) => compare::compare(session, &args),
-        Command::Calibrate(args) => calibrate::calibrate(session, &args),
-        Command::Man(man) => {
-            let command = Arguments::command().about(help::ABOUT).after_help(help::CODES);
-            let text = man.text(command);
-            terminal::out(&text.map_err(|error| Error::io(Path::new("the manual"), &error))?);
+        CliCommand::Tour(args) => tour::cmd_tour(session, &args),
+        CliCommand::CheckProgram(args) => check_program::cmd_check_program(&args),
+        CliCommand::Storm(args) => storm::cmd_storm(session, &args),
+        CliCommand::List(args) => list::cmd_list(session, &args),
+        CliCommand::Explain(args) => explain::cmd_explain(session, &args),
+        CliCommand::Show(args) => show::cmd_show(session, &args),
+        CliCommand::Run(args) => run::cmd_run(session, &args),
+        CliCommand::Verify(args) => verify::cmd_verify(session, &args),
+        CliCommand::Shrink(args) => shrink::cmd_shrink(session, &args),
+        CliCommand::Sweep(args) => sweep::cmd_sweep(session, &args),
+        CliCommand::Merge(args) => merge::cmd_merge(session, &args),
+        CliCommand::Judge(args) => judge::cmd_judge(&args),
+        CliCommand::Incidents(args) => incidents::cmd_incidents(session, &args),
+        CliCommand::Plants(args) => plants::cmd_plants(session, &args),
+        CliCommand::Reproduce(args) => reproduce::cmd_reproduce(session, &args),
+        CliCommand::UpdateResults(args) => update_results::cmd_update_results(session, &args),
+        CliCommand::Probe(args) => probe::cmd_probe(session, &args),
+        CliCommand::Tune(args) => tune::cmd_tune(session, &args),
+        CliCommand::Compare(args) => compare::cmd_compare(session, &args),
+        CliCommand::Calibrate(args) => calibrate::cmd_calibrate(session, &args),
+        CliCommand::Man(man) => {
+            let command =
+                CommandLine::command().about(help::ABOUT).after_help(help::EXIT_CODES_HELP);
+            let text = man.generate(command);
+            terminal::print_stdout(
+                &text.map_err(|error| Error::io(Path::new("the manual"), &error))?,
+            );
             Ok(exit::OK)
         }
-        Command::Diff(args) => diff::diff(session, &args),
-        Command::State(args) => state::state(session, &args),
-        Command::Cause(args) => cause::cause(session, &args),
-        Command::Witness(args) => witness::witness(session, &args),
-        Command::Study(args) => study::study(session, &args),
+        CliCommand::Diff(args) => diff::cmd_diff(session, &args),
+        CliCommand::State(args) => state::cmd_state(session, &args),
+        CliCommand::Cause(args) => cause::cmd_cause(session, &args),
+        CliCommand::Witness(args) => witness::cmd_witness(session, &args),
+        CliCommand::Study(args) => study::cmd_study(session, &args),
     }
 }
 
@@ -148,11 +151,11 @@ fn dispatch(session: &Session, command: Command) -> Result<i32, Error> {
 fn report_clap_error(error: &clap::Error) -> i32 {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-            terminal::out(&error.render().to_string());
+            terminal::print_stdout(&error.render().to_string());
             exit::OK
         }
         _ => {
-            terminal::err(&error.render().to_string());
+            terminal::print_stderr(&error.render().to_string());
             exit::USAGE
         }
     }
@@ -166,18 +169,21 @@ mod tests {
 
     #[test]
     fn help_lists_exactly_the_visible_commands() {
-        let command = Arguments::command();
+        let command = CommandLine::command();
         let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
         let visible: BTreeSet<&str> = visible.map(|c| c.get_name()).collect();
-        let listed =
-            help::GROUPS.iter().chain(&help::MORE_GROUPS).flat_map(|(_, names)| *names).copied();
+        let listed = help::MAIN_COMMAND_GROUPS
+            .iter()
+            .chain(&help::EXTRA_COMMAND_GROUPS)
+            .flat_map(|(_, names)| *names)
+            .copied();
         assert_eq!(listed.collect::<BTreeSet<_>>(), visible);
         command.debug_assert();
     }
 
     #[test]
     fn help_uses_the_invoked_program_name() {
-        let help = |program| help::help(program, &Arguments::command(), false);
+        let help = |program| help::format_top_level_help(program, &CommandLine::command(), false);
         assert!(help("cargo wavetank").contains("  cargo wavetank run snapshot_"));
         let other = help("cargo run -p mine --");
         assert!(other.contains("Usage: cargo run -p mine -- [COMMAND]"), "{other}");

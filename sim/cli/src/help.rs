@@ -6,10 +6,10 @@
 use clap::Command;
 
 /// A heading, and the names of the commands under it. Their descriptions come from clap.
-type Group = (&'static str, &'static [&'static str]);
+type CommandGroup = (&'static str, &'static [&'static str]);
 
 /// The commands on the first screen.
-pub const GROUPS: [Group; 5] = [
+pub const MAIN_COMMAND_GROUPS: [CommandGroup; 5] = [
     ("Get started", &["tour", "list", "explain", "incidents"]),
     ("Test your own program", &["storm", "judge"]),
     ("Reproduce a bug by its seed", &["run", "shrink", "state", "verify"]),
@@ -18,7 +18,7 @@ pub const GROUPS: [Group; 5] = [
 ];
 
 /// The commands that only `help --all` lists.
-pub const MORE_GROUPS: [Group; 3] = [
+pub const EXTRA_COMMAND_GROUPS: [CommandGroup; 3] = [
     ("Inspect and validate", &["show", "diff", "cause", "check-program", "compare"]),
     ("Shell integration", &["completions", "man"]),
     ("Maintain this project", &["plants", "reproduce", "update-results", "calibrate"]),
@@ -28,7 +28,7 @@ pub const MORE_GROUPS: [Group; 3] = [
 pub const ABOUT: &str = "Deterministic simulation testing for clusters: Rust nodes on madsim, and unmodified Linux programs.";
 
 /// The description of the exit codes.
-pub const CODES: &str = "\
+pub const EXIT_CODES_HELP: &str = "\
 Exit codes: 0 passed or symptoms shown, 1 safety violation, 2 liveness violation, 3 node panic,
 4 nondeterminism, 5 symptoms not shown, 6 unknown or vacuous, 7 livelock or deadlock, 8 memory or
 time limit exceeded or worker died, 64 usage error, 65 invalid input file, 74 I/O error,
@@ -36,7 +36,7 @@ time limit exceeded or worker died, 64 usage error, 65 invalid input file, 74 I/
 ";
 
 /// Examples that use this repository's scenarios.
-const EXAMPLES: &str = "\
+const EXAMPLES_HELP: &str = "\
 Examples:
   cargo wavetank storm -- redis-server --appendonly yes --appendfsync everysec
   cargo wavetank run snapshot_starves_heartbeat --seed 7
@@ -47,10 +47,10 @@ Examples:
 /// Returns the top-level help for a binary that is invoked as `program`. The examples are shown
 /// only for `cargo wavetank`, because other binaries may have different scenarios.
 /// With `all`, it also lists the less common commands and the exit codes.
-pub fn help(program: &str, command: &Command, all: bool) -> String {
+pub fn format_top_level_help(program: &str, command: &Command, all: bool) -> String {
     let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
-    let more = if all { &MORE_GROUPS[..] } else { &[] };
-    for (group, names) in GROUPS.iter().chain(more) {
+    let more = if all { &EXTRA_COMMAND_GROUPS[..] } else { &[] };
+    for (group, names) in MAIN_COMMAND_GROUPS.iter().chain(more) {
         let line = |name: &&str| {
             let about = command.find_subcommand(name).and_then(|c| c.get_about());
             let width = if all { 15 } else { 10 };
@@ -59,10 +59,10 @@ pub fn help(program: &str, command: &Command, all: bool) -> String {
         let lines: String = names.iter().map(line).collect();
         text.push_str(&format!("{group}:\n{lines}\n"));
     }
-    text.push_str(if program == "cargo wavetank" { EXAMPLES } else { "" });
+    text.push_str(if program == "cargo wavetank" { EXAMPLES_HELP } else { "" });
     text.push_str(&format!("`{program} help COMMAND` describes one command.\n"));
     if all {
-        format!("{text}\n{CODES}")
+        format!("{text}\n{EXIT_CODES_HELP}")
     } else {
         format!("{text}`{program} help --all` lists all commands and the exit codes.\n")
     }

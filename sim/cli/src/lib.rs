@@ -41,15 +41,16 @@ use kernel::session::Session;
 
 /// Runs the command line with the components in `registry`, and returns the exit code.
 pub fn main(registry: Registry) -> i32 {
-    let session = Session::new(kernel::run::leak(registry)).with_notes(report::progress::note);
+    let session = Session::new(kernel::run::leak(registry))
+        .with_diagnostic_sink(report::progress::print_diagnostic);
     let child_result =
-        kernel::serve_if_worker(&session).or_else(|| tune::compare::serve_if_child(&session));
+        kernel::serve_if_worker(&session).or_else(|| tune::compare::run_if_child_process(&session));
     let result = match child_result {
         Some(child_result) => child_result.map(|()| exit::OK),
         None => dispatch::main(&session),
     };
     result.unwrap_or_else(|error| {
-        report::terminal::err(&format!("error: {error}\n"));
-        error.code
+        report::terminal::print_stderr(&format!("error: {error}\n"));
+        error.exit_code
     })
 }

@@ -10,13 +10,13 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 
 use crate::print_result;
 
-pub fn run() {
+pub fn exercise_files() {
     print_result("create a directory", fs::create_dir("a"));
     print_result("create it again", fs::create_dir("a"));
     print_result("create a directory without its parent", fs::create_dir("x/y"));
     print_result("create a directory with its parents", fs::create_dir_all("a/b/c"));
-    contents();
-    links_and_renames();
+    exercise_file_io();
+    exercise_links_and_renames();
     let mut listed: Vec<_> =
         fs::read_dir("a").unwrap().map(|entry| entry.unwrap().file_name()).collect();
     listed.sort();
@@ -26,7 +26,7 @@ pub fn run() {
     print_result("open a removed file", File::open("a/one").map(drop));
 }
 
-fn contents() {
+fn exercise_file_io() {
     print_result("write", fs::write("a/one", "hello"));
     let mut file = OpenOptions::new().read(true).append(true).open("a/one").unwrap();
     print_result("append", file.write(b" world"));
@@ -63,7 +63,7 @@ fn contents() {
     );
 }
 
-fn links_and_renames() {
+fn exercise_links_and_renames() {
     print_result("rename over an existing file", fs::rename("a/one", "a/two"));
     print_result(
         "length",

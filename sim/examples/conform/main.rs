@@ -21,13 +21,13 @@ fn print_result<T: Debug>(label: &str, outcome: std::io::Result<T>) {
 
 fn main() {
     match std::env::args().nth(1).as_deref() {
-        Some("spins") => return threads::spin(),
+        Some("spins") => return threads::exercise_spin_wait(),
         // The program was started by itself, as a child process.
-        Some(role) => return processes::child(role),
+        Some(role) => return processes::child_main(role),
         None => {}
     }
-    files::run();
-    threads::run();
-    network::run();
-    processes::run();
+    files::exercise_files();
+    threads::exercise_threads();
+    network::exercise_network();
+    processes::exercise_processes();
 }

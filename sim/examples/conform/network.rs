@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::print_result;
 
-pub fn run() {
+pub fn exercise_network() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     print_result("bind a port that is in use", TcpListener::bind(address).map(drop));
@@ -57,7 +57,7 @@ pub fn run() {
     one.connect(closed).unwrap();
     print_result("send to a closed port", one.send(b"x"));
     print_result("the next receive reports the error", one.recv(&mut buffer));
-    unix_datagrams();
+    exercise_unix_datagrams();
 
     let (mut one, mut two) = UnixStream::pair().unwrap();
     one.write_all(b"pair").unwrap();
@@ -77,7 +77,7 @@ pub fn run() {
 }
 
 /// Tests Unix datagram sockets that are addressed by path.
-fn unix_datagrams() {
+fn exercise_unix_datagrams() {
     let one = UnixDatagram::bind("one").unwrap();
     let two = UnixDatagram::unbound().unwrap();
     print_result("send a datagram to a path", two.send_to(b"letter", "one"));

@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::print_result;
 
 /// The main function of a child process.
-pub fn child(role: &str) {
+pub fn child_main(role: &str) {
     match role {
         "upper" => {
             let mut text = String::new();
@@ -30,7 +30,7 @@ fn child_command(role: &str) -> Command {
     command
 }
 
-pub fn run() {
+pub fn exercise_processes() {
     let mut upper =
         child_command("upper").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     upper.stdin.take().unwrap().write_all(b"loud").unwrap();

@@ -8,7 +8,7 @@ use std::sync::{Arc, Barrier, Condvar, Mutex, RwLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-pub fn run() {
+pub fn exercise_threads() {
     let sum = Arc::new(Mutex::new(0));
     let barrier = Arc::new(Barrier::new(4));
     let threads: Vec<_> = (0..4)
@@ -67,7 +67,7 @@ pub fn run() {
 }
 
 /// Makes one thread spin on a flag, which the main thread sets after a sleep.
-pub fn spin() {
+pub fn exercise_spin_wait() {
     let done = Arc::new(AtomicBool::new(false));
     let flag = done.clone();
     let spinner = thread::spawn(move || while !flag.load(SeqCst) {});

@@ -30,7 +30,7 @@ pub type ThreadId = u32;
 /// Identifies a spawned task.
 pub type TaskId = u64;
 /// Identifies a memory reservation.
-pub type ClaimId = u64;
+pub type ReservationId = u64;
 /// A task's boxed future, as passed to [`Backend::spawn`].
 pub type BoxFuture = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
 
@@ -40,7 +40,7 @@ pub type RetainedState = Box<dyn Any + Send>;
 /// An I/O class, which labels the purpose of an operation. Devices share their time fairly between
 /// classes, and faults can target a class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Class(pub &'static str);
+pub struct IoClass(pub &'static str);
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub enum OpenMode {
 
 /// The delivery guarantees of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Style {
+pub enum DeliveryMode {
     /// Messages arrive exactly once and in order, or the connection breaks.
     #[default]
     Stream,
@@ -83,62 +83,62 @@ pub enum TrySendError {
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub enum Op {
-    /// Completes at `until`, never earlier. Returns `Done::Unit`.
+    /// Completes at `until`, never earlier. Returns `OpOutput::Unit`.
     Sleep { until: Mono },
-    /// Opens a file. Returns `Done::File`.
+    /// Opens a file. Returns `OpOutput::File`.
     Open { path: String, mode: OpenMode },
     /// Appends to a file, in the page cache. Returns the offset at which `data` starts, as
-    /// `Done::Number`.
-    Append { file: FileId, data: Chunks, class: Class },
-    /// Writes several extents in one operation. Returns `Done::Unit`.
-    WriteAt { file: FileId, extents: Vec<(u64, Chunks)>, class: Class },
-    /// Reads from a file. Returns `Done::Data`, which is shorter than `len` at the end of the file.
+    /// `OpOutput::Number`.
+    Append { file: FileId, data: Chunks, class: IoClass },
+    /// Writes several extents in one operation. Returns `OpOutput::Unit`.
+    WriteAt { file: FileId, extents: Vec<(u64, Chunks)>, class: IoClass },
+    /// Reads from a file. Returns `OpOutput::Data`, which is shorter than `len` at the end of the file.
     ReadAt { file: FileId, offset: u64, len: u64 },
-    /// Makes all earlier writes to the file durable (fsync). Returns `Done::Unit`.
-    Sync { file: FileId, class: Class },
-    /// Makes all earlier file creations, renames and removals durable. Returns `Done::Unit`.
+    /// Makes all earlier writes to the file durable (fsync). Returns `OpOutput::Unit`.
+    Sync { file: FileId, class: IoClass },
+    /// Makes all earlier file creations, renames and removals durable. Returns `OpOutput::Unit`.
     SyncDir,
     /// Renames a file, replacing `to` if it exists. If both paths end in `/`, renames the whole
-    /// directory. Returns `Done::Unit`.
+    /// directory. Returns `OpOutput::Unit`.
     Rename { from: String, to: String },
-    /// Removes a file. Returns `Done::Unit`.
+    /// Removes a file. Returns `OpOutput::Unit`.
     Remove { path: String },
-    /// Returns the sorted file names that start with `prefix`, as `Done::Names`.
+    /// Returns the sorted file names that start with `prefix`, as `OpOutput::Names`.
     List { prefix: String },
-    /// Truncates a file, or extends it with zeroes. Returns `Done::Unit`.
+    /// Truncates a file, or extends it with zeroes. Returns `OpOutput::Unit`.
     Truncate { file: FileId, len: u64 },
-    /// Returns the file's length in bytes, as `Done::Number`.
+    /// Returns the file's length in bytes, as `OpOutput::Number`.
     Len { file: FileId },
-    /// Returns the free disk space in bytes, as `Done::Number`.
+    /// Returns the free disk space in bytes, as `OpOutput::Number`.
     Space,
-    /// Starts listening. Returns the listener's id, as `Done::Number`.
+    /// Starts listening. Returns the listener's id, as `OpOutput::Number`.
     Listen { addr: Addr },
-    /// Accepts a connection. Returns `Done::Conn`.
+    /// Accepts a connection. Returns `OpOutput::Conn`.
     Accept { listener: ListenerId },
-    /// Connects to `addr`. Returns `Done::Conn`. Fails with `TimedOut` after `within`, or with
+    /// Connects to `addr`. Returns `OpOutput::Conn`. Fails with `TimedOut` after `within`, or with
     /// `ConnectionRefused` if there is no listener.
-    Dial { addr: Addr, within: Duration, style: Style },
-    /// Sends a message, and completes once it fits in the send window. Returns `Done::Unit`.
-    Send { conn: ConnId, class: Class, frame: Chunks },
-    /// Receives a message. Returns `Done::Frame`, which is `None` after the peer has closed
+    Dial { addr: Addr, within: Duration, style: DeliveryMode },
+    /// Sends a message, and completes once it fits in the send window. Returns `OpOutput::Unit`.
+    Send { conn: ConnId, class: IoClass, frame: Chunks },
+    /// Receives a message. Returns `OpOutput::Frame`, which is `None` after the peer has closed
     /// gracefully.
     Recv { conn: ConnId },
-    /// Occupies the thread and a core for the CPU cost of `work`. Returns `Done::Unit`.
+    /// Occupies the thread and a core for the CPU cost of `work`. Returns `OpOutput::Unit`.
     Hold { thread: ThreadId, work: Work },
     /// Reserves the thread for the polling task until the ticket is forgotten. Completes only if
     /// the boot ends while the caller is parked.
     Block { thread: ThreadId },
-    /// Completes when a graceful shutdown is requested. Returns `Done::Unit`.
+    /// Completes when a graceful shutdown is requested. Returns `OpOutput::Unit`.
     Stopping,
-    /// Completes when the task has ended. Returns `Done::Unit`.
+    /// Completes when the task has ended. Returns `OpOutput::Unit`.
     Join { task: TaskId },
-    /// Garbage-collects all memory that is not reserved. Returns `Done::Unit`.
+    /// Garbage-collects all memory that is not reserved. Returns `OpOutput::Unit`.
     Collect,
 }
 
 /// The result of a successful operation.
 #[derive(Debug)]
-pub enum Done {
+pub enum OpOutput {
     /// Success, without a value.
     Unit,
     /// An offset, a size or a listener id.
@@ -155,11 +155,11 @@ pub enum Done {
     Conn(ConnId, String),
 }
 
-/// Extracts the value of the expected [`Done`] variant, or returns an error for any other variant.
+/// Extracts the value of the expected [`OpOutput`] variant, or returns an error for any other variant.
 macro_rules! expect_done {
     ($done:expr, $kind:ident($($part:ident),+) => $answer:expr) => {
         match $done {
-            $crate::backend::Done::$kind($($part),+) => Ok($answer),
+            $crate::backend::OpOutput::$kind($($part),+) => Ok($answer),
             other => {
                 let text = format!("the backend returned {other:?}, which does not match the request");
                 Err(std::io::Error::other(text))
@@ -177,9 +177,9 @@ pub enum MemoryOp {
     /// Reserves memory. Returns the reservation's id.
     Claim { what: &'static str, bytes: u64 },
     /// Resizes a reservation. The return value is unused.
-    Resize { claim: ClaimId, bytes: u64 },
+    Resize { claim: ReservationId, bytes: u64 },
     /// Releases a reservation. The return value is unused.
-    Release { claim: ClaimId },
+    Release { claim: ReservationId },
     /// Accounts for a short-lived allocation. The return value is unused.
     Allocate { what: &'static str, bytes: u64 },
     /// Returns the process's memory usage in bytes.
@@ -188,7 +188,7 @@ pub enum MemoryOp {
 
 /// How to close one endpoint of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Close {
+pub enum CloseMode {
     /// Closes the sending direction. Messages that were already sent still arrive.
     Half,
     /// Closes both directions immediately. The peer sees a reset.
@@ -209,7 +209,7 @@ pub trait Backend: Send + Sync + 'static {
         self.submit(Op::ReadAt { file, offset, len })
     }
     /// Polls for an operation's result. The ticket is invalid once this has returned `Ready`.
-    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>>;
+    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>>;
     /// Releases a ticket whose result is no longer awaited.
     fn forget(&self, ticket: Ticket);
     /// The monotonic clock, which keeps running while the host is suspended.
@@ -230,9 +230,9 @@ pub trait Backend: Send + Sync + 'static {
     /// Cancels a task. Its future is dropped soon afterwards.
     fn cancel(&self, task: TaskId);
     /// Sends a message without waiting for space in the send window.
-    fn try_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Result<(), TrySendError>;
+    fn try_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Result<(), TrySendError>;
     /// Closes one endpoint of a connection.
-    fn close(&self, conn: ConnId, how: Close);
+    fn close(&self, conn: ConnId, how: CloseMode);
     /// Makes the connection fail once the peer has accepted none of the sent data for `silence`.
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
         let _ = (conn, silence);
@@ -273,7 +273,7 @@ enum OpState {
 
 impl OpState {
     #[inline]
-    fn poll(&mut self, backend: &dyn Backend, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
+    fn poll(&mut self, backend: &dyn Backend, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
         let ticket = match std::mem::replace(self, OpState::Completed) {
             OpState::NotSubmitted(op) => backend.submit(op),
             OpState::Submitted(ticket) => ticket,
@@ -287,7 +287,7 @@ impl OpState {
     }
 
     #[inline]
-    fn forget(&self, backend: &dyn Backend) {
+    fn release_ticket(&self, backend: &dyn Backend) {
         if let OpState::Submitted(ticket) = self {
             backend.forget(*ticket);
         }
@@ -318,12 +318,12 @@ pub(crate) struct BorrowedOpFuture<'a>(&'a Arc<dyn Backend>, OpState);
 
 /// Returns a future that submits `op` on its first poll.
 #[inline]
-pub(crate) fn request(backend: &Arc<dyn Backend>, op: Op) -> BorrowedOpFuture<'_> {
+pub(crate) fn submit_on_poll(backend: &Arc<dyn Backend>, op: Op) -> BorrowedOpFuture<'_> {
     BorrowedOpFuture(backend, OpState::NotSubmitted(op))
 }
 
 /// Submits a read that bypasses the page cache.
-pub(crate) fn request_direct_read(
+pub(crate) fn submit_direct_read(
     backend: &Arc<dyn Backend>,
     file: FileId,
     offset: u64,
@@ -335,7 +335,7 @@ pub(crate) fn request_direct_read(
 macro_rules! impl_op_future {
     ($($future:ty),*) => {$(
         impl Future for $future {
-            type Output = io::Result<Done>;
+            type Output = io::Result<OpOutput>;
 
             #[inline]
             fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -347,7 +347,7 @@ macro_rules! impl_op_future {
         impl Drop for $future {
             #[inline]
             fn drop(&mut self) {
-                self.1.forget(self.0.as_ref());
+                self.1.release_ticket(self.0.as_ref());
             }
         }
     )*};
@@ -356,5 +356,15 @@ macro_rules! impl_op_future {
 impl_op_future!(OpFuture, BorrowedOpFuture<'_>);
 
 // Released names.
+#[doc(hidden)]
+pub use self::CloseMode as Close;
+#[doc(hidden)]
+pub use self::DeliveryMode as Style;
+#[doc(hidden)]
+pub use self::IoClass as Class;
+#[doc(hidden)]
+pub use self::OpOutput as Done;
+#[doc(hidden)]
+pub use self::ReservationId as ClaimId;
 #[doc(hidden)]
 pub use self::RetainedState as Remains;

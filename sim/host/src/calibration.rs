@@ -12,7 +12,7 @@ use crate::Host;
 /// Runs a benchmark for the given number of iterations. The result depends on every iteration, so
 /// that none can be optimised away. Await it in a task on the `calibrate` thread of the host that
 /// prepared it.
-pub type Job = Box<dyn FnMut(u64) -> Pin<Box<dyn Future<Output = u64> + Send>> + Send>;
+pub type BenchmarkFn = Box<dyn FnMut(u64) -> Pin<Box<dyn Future<Output = u64> + Send>> + Send>;
 
 /// A microbenchmark for one kind of work.
 #[derive(Clone, Copy)]
@@ -28,5 +28,5 @@ pub struct Calibration {
     /// The input sizes to measure, in bytes, in increasing order.
     pub sizes: &'static [u64],
     /// Prepares a benchmark for an input of the given size in bytes.
-    pub prepare: fn(&Host, u64) -> Job,
+    pub prepare: fn(&Host, u64) -> BenchmarkFn,
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 /// A rope: a sequence of shared byte slices that is treated as one byte string.
 #[derive(Clone, Debug, Default)]
 pub struct Chunks {
-    head: Bytes,
-    rest: Vec<Bytes>,
+    first_part: Bytes,
+    other_parts: Vec<Bytes>,
 }
 
 impl Chunks {
@@ -26,16 +26,16 @@ impl Chunks {
         if part.is_empty() {
             return;
         }
-        if self.head.is_empty() {
-            self.head = part;
+        if self.first_part.is_empty() {
+            self.first_part = part;
         } else {
-            self.rest.push(part);
+            self.other_parts.push(part);
         }
     }
 
     /// Appends all slices of another rope.
     pub fn extend(&mut self, other: &Chunks) {
-        self.rest.reserve(other.rest.len() + usize::from(!self.is_empty()));
+        self.other_parts.reserve(other.other_parts.len() + usize::from(!self.is_empty()));
         for part in other.parts() {
             self.push(part.clone());
         }
@@ -44,28 +44,28 @@ impl Chunks {
     /// The slices in order.
     #[inline]
     pub fn parts(&self) -> impl Iterator<Item = &Bytes> {
-        std::iter::once(&self.head).chain(self.rest.iter()).filter(|p| !p.is_empty())
+        std::iter::once(&self.first_part).chain(self.other_parts.iter()).filter(|p| !p.is_empty())
     }
 
     /// Returns the slice at index `at`.
     #[inline]
     pub fn part(&self, at: usize) -> Option<&Bytes> {
         match at.checked_sub(1) {
-            None => Some(&self.head).filter(|head| !head.is_empty()),
-            Some(at) => self.rest.get(at),
+            None => Some(&self.first_part).filter(|head| !head.is_empty()),
+            Some(at) => self.other_parts.get(at),
         }
     }
 
     /// Length in bytes.
     #[inline]
     pub fn len(&self) -> u64 {
-        self.head.len() as u64 + self.rest.iter().map(|p| p.len() as u64).sum::<u64>()
+        self.first_part.len() as u64 + self.other_parts.iter().map(|p| p.len() as u64).sum::<u64>()
     }
 
     /// Returns whether the rope is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.head.is_empty()
+        self.first_part.is_empty()
     }
 
     /// Returns `len` bytes starting at offset `from`, without copying.
@@ -101,8 +101,8 @@ impl Chunks {
     /// Returns the contents as one contiguous slice. Copies them if the rope has more than one
     /// part.
     pub fn to_bytes(&self) -> Bytes {
-        if self.rest.is_empty() {
-            return self.head.clone();
+        if self.other_parts.is_empty() {
+            return self.first_part.clone();
         }
         let mut flat = Vec::with_capacity(self.len() as usize);
         for part in self.parts() {
@@ -114,8 +114,8 @@ impl Chunks {
 
 impl From<Bytes> for Chunks {
     #[inline]
-    fn from(head: Bytes) -> Chunks {
-        Chunks { head, rest: Vec::new() }
+    fn from(first_part: Bytes) -> Chunks {
+        Chunks { first_part, other_parts: Vec::new() }
     }
 }
 

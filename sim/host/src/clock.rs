@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::backend::{Backend, Op, OpFuture, request};
+use crate::backend::{Backend, Op, OpFuture, submit_on_poll};
 
 /// A point on a host's monotonic clock, in nanoseconds since an arbitrary origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -96,7 +96,7 @@ impl Clock {
     /// Sleeps until at least `until`.
     pub async fn sleep_until(&self, until: Mono) {
         if until > self.now() {
-            let _ = request(&self.backend, Op::Sleep { until }).await;
+            let _ = submit_on_poll(&self.backend, Op::Sleep { until }).await;
         }
     }
 
@@ -106,9 +106,9 @@ impl Clock {
     }
 
     /// Runs `work` with a timeout. If `span` elapses first, drops `work` and returns `None`.
-    pub async fn within<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn timeout<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = std::pin::pin!(work);
-        let sleep = request(&self.backend, Op::Sleep { until: self.now() + span });
+        let sleep = submit_on_poll(&self.backend, Op::Sleep { until: self.now() + span });
         let mut sleep = std::pin::pin!(sleep);
         std::future::poll_fn(|cx| {
             if let Poll::Ready(out) = work.as_mut().poll(cx) {
@@ -119,9 +119,15 @@ impl Clock {
         .await
     }
 
+    /// The released name of [`Self::timeout`].
+    #[doc(hidden)]
+    pub async fn within<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
+        self.timeout(span, work).await
+    }
+
     /// Creates an alarm that is not set.
     pub fn alarm(&self) -> Alarm {
-        Alarm { backend: self.backend.clone(), deadline: Mono::NEVER, armed: None }
+        Alarm { backend: self.backend.clone(), deadline: Mono::NEVER, pending_sleep: None }
     }
 }
 
@@ -130,7 +136,7 @@ impl Clock {
 pub struct Alarm {
     backend: Arc<dyn Backend>,
     deadline: Mono,
-    armed: Option<(Mono, OpFuture)>,
+    pending_sleep: Option<(Mono, OpFuture)>,
 }
 
 impl Alarm {
@@ -138,8 +144,8 @@ impl Alarm {
     #[inline]
     pub fn set(&mut self, when: Mono) {
         self.deadline = when;
-        if self.armed.as_ref().is_some_and(|(at, _)| when < *at) {
-            self.armed = None;
+        if self.pending_sleep.as_ref().is_some_and(|(at, _)| when < *at) {
+            self.pending_sleep = None;
         }
     }
 
@@ -150,7 +156,7 @@ impl Alarm {
 
     /// Polls the alarm. When it fires, clears it and returns `Ready`.
     #[inline]
-    pub fn poll_ring(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_wait(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             if self.deadline == Mono::NEVER {
                 return Poll::Pending;
@@ -160,19 +166,31 @@ impl Alarm {
                 return Poll::Ready(());
             }
             let until = self.deadline;
-            let (_, sleep) = self.armed.get_or_insert_with(|| {
+            let (_, sleep) = self.pending_sleep.get_or_insert_with(|| {
                 (until, OpFuture::new(self.backend.clone(), Op::Sleep { until }))
             });
             match Pin::new(sleep).poll(cx) {
-                Poll::Ready(_) => self.armed = None,
+                Poll::Ready(_) => self.pending_sleep = None,
                 Poll::Pending => return Poll::Pending,
             }
         }
     }
 
+    /// The released name of [`Self::poll_wait`].
+    #[doc(hidden)]
+    pub fn poll_ring(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_wait(cx)
+    }
+
     /// Waits until the alarm fires, and clears it.
+    pub async fn wait(&mut self) {
+        std::future::poll_fn(|cx| self.poll_wait(cx)).await;
+    }
+
+    /// The released name of [`Self::wait`].
+    #[doc(hidden)]
     pub async fn ring(&mut self) {
-        std::future::poll_fn(|cx| self.poll_ring(cx)).await;
+        self.wait().await
     }
 }
 

@@ -1,11 +1,11 @@
 //! The conformance suite: the guarantees that every backend gives a node. This crate's tests run
 //! the cases against the real backend, and the kernel's tests run them against the simulated one,
 //! to verify that both behave the same. A case is plain async code that uses only host handles and
-//! a [`Bench`].
+//! a [`ConformanceEnv`].
 //!
 //! A test runner must create a new bench for each case, and poll the case's future in a task on
 //! host `n1`. Work for `n2` runs in tasks on `n2`. In simulation, the profile must give the work
-//! kind [`HOLD_KIND`] a cost of [`HOLD`], the links must be healthy, and a round trip must take at
+//! kind [`EXCLUSIVE_WORK_KIND`] a cost of [`EXCLUSIVE_WORK_COST`], the links must be healthy, and a round trip must take at
 //! most a few milliseconds. The cases tolerate a slow backend, but never one that completes a wait
 //! early.
 //!
@@ -32,7 +32,7 @@ use crate::{Addr, Clock, Host};
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
 /// The test environment of a case: two hosts, and an address without a listener.
-pub trait Bench: Send + Sync + 'static {
+pub trait ConformanceEnv: Send + Sync + 'static {
     /// Returns the handle for the current boot of `n1` or `n2`.
     fn host(&self, name: &str) -> Host;
     /// Returns the address of `port` on `host`.
@@ -64,31 +64,31 @@ pub trait PartitionableLink: Send + Sync + 'static {
 }
 
 /// The kind of work that the thread-exclusivity cases run.
-pub const HOLD_KIND: &str = "conformance_hold";
-/// The cost of [`HOLD_KIND`] work. Running it takes at least this long.
-pub const HOLD: Duration = Duration::from_millis(20);
+pub const EXCLUSIVE_WORK_KIND: &str = "conformance_hold";
+/// The cost of [`EXCLUSIVE_WORK_KIND`] work. Running it takes at least this long.
+pub const EXCLUSIVE_WORK_COST: Duration = Duration::from_millis(20);
 
 /// How long a case waits for an expected event.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
 /// The result of a case: success, or a description of the failure.
-pub type Outcome = Result<(), String>;
+pub type CaseResult = Result<(), String>;
 
 /// A test of one guarantee of the host interface.
 #[derive(Clone, Copy)]
-pub struct Case {
+pub struct ConformanceCase {
     /// The name of the case's function, which states the guarantee.
     pub name: &'static str,
-    run: fn(Arc<dyn Bench>) -> BoxFuture<Outcome>,
+    run: fn(Arc<dyn ConformanceEnv>) -> BoxFuture<CaseResult>,
 }
 
-impl Case {
+impl ConformanceCase {
     /// Runs the case. The future must be polled by a task on `n1`.
-    pub fn run(&self, bench: Arc<dyn Bench>) -> BoxFuture<Outcome> {
+    pub fn run(&self, bench: Arc<dyn ConformanceEnv>) -> BoxFuture<CaseResult> {
         (self.run)(bench)
     }
 }
@@ -96,8 +96,8 @@ impl Case {
 macro_rules! cases {
     ($($module:ident :: $name:ident,)*) => {
         /// All cases. Cases that end a boot or panic come last.
-        pub const CASES: &[Case] = &[
-            $(Case { name: stringify!($name), run: |bench| Box::pin($module::$name(bench)) },)*
+        pub const CASES: &[ConformanceCase] = &[
+            $(ConformanceCase { name: stringify!($name), run: |bench| Box::pin($module::$name(bench)) },)*
         ];
     };
 }
@@ -173,7 +173,7 @@ impl<T> ErrorContext<T> for io::Result<T> {
 }
 
 /// The pending result of a task that was spawned on a host.
-struct TaskResult<T> {
+struct PendingTaskResult<T> {
     task_name: &'static str,
     receiver: oneshot::Receiver<Result<T, String>>,
 }
@@ -183,25 +183,35 @@ fn spawn_on<T: Send + 'static>(
     host: &Host,
     task_name: &'static str,
     work: impl Future<Output = Result<T, String>> + Send + 'static,
-) -> TaskResult<T> {
+) -> PendingTaskResult<T> {
     let (tx, receiver) = oneshot::channel();
     host.thread("main").spawn(task_name, async move {
         let _ = tx.send(work.await);
     });
-    TaskResult { task_name, receiver }
+    PendingTaskResult { task_name, receiver }
 }
 
-impl<T> TaskResult<T> {
+impl<T> PendingTaskResult<T> {
     /// Waits for the result. `clock` must belong to the caller's host.
-    async fn get(self, clock: &Clock) -> Result<T, String> {
-        match clock.within(TIMEOUT, self.receiver).await {
+    async fn wait(self, clock: &Clock) -> Result<T, String> {
+        match clock.timeout(WAIT_TIMEOUT, self.receiver).await {
             Some(Ok(result)) => result,
             Some(Err(_)) => Err(format!("{}: the task ended without a result", self.task_name)),
-            None => Err(format!("{}: no result within {TIMEOUT:?}", self.task_name)),
+            None => Err(format!("{}: no result within {WAIT_TIMEOUT:?}", self.task_name)),
         }
     }
 }
 
 // Released names.
+#[doc(hidden)]
+pub use self::CaseResult as Outcome;
+#[doc(hidden)]
+pub use self::ConformanceCase as Case;
+#[doc(hidden)]
+pub use self::ConformanceEnv as Bench;
+#[doc(hidden)]
+pub use self::EXCLUSIVE_WORK_COST as HOLD;
+#[doc(hidden)]
+pub use self::EXCLUSIVE_WORK_KIND as HOLD_KIND;
 #[doc(hidden)]
 pub use self::PartitionableLink as Way;

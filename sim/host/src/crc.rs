@@ -19,13 +19,13 @@ const MAX_CACHED_BYTES: usize = 32 << 20;
 #[derive(Default)]
 struct ChecksumCache {
     /// Checksums by buffer address and length.
-    sums: BTreeMap<(usize, usize), u32>,
+    checksums: BTreeMap<(usize, usize), u32>,
     buffers: VecDeque<Bytes>,
-    bytes: usize,
+    total_bytes: usize,
 }
 
 thread_local! {
-    static CACHE: RefCell<Option<ChecksumCache>> = const { RefCell::new(None) };
+    static CHECKSUM_CACHE: RefCell<Option<ChecksumCache>> = const { RefCell::new(None) };
 }
 
 fn cache_key(bytes: &Bytes) -> (usize, usize) {
@@ -34,40 +34,40 @@ fn cache_key(bytes: &Bytes) -> (usize, usize) {
 
 impl ChecksumCache {
     fn checksum(&mut self, bytes: &Bytes) -> u32 {
-        if let Some(sum) = self.sums.get(&cache_key(bytes)) {
+        if let Some(sum) = self.checksums.get(&cache_key(bytes)) {
             return *sum;
         }
         let sum = crc32fast::hash(bytes);
-        self.sums.insert(cache_key(bytes), sum);
+        self.checksums.insert(cache_key(bytes), sum);
         self.buffers.push_back(bytes.clone());
-        self.bytes += bytes.len();
-        while let Some(old) = self.buffers.pop_front_if(|_| self.bytes > MAX_CACHED_BYTES) {
-            self.sums.remove(&cache_key(&old));
-            self.bytes -= old.len();
+        self.total_bytes += bytes.len();
+        while let Some(old) = self.buffers.pop_front_if(|_| self.total_bytes > MAX_CACHED_BYTES) {
+            self.checksums.remove(&cache_key(&old));
+            self.total_bytes -= old.len();
         }
         sum
     }
 }
 
 /// Enables the checksum cache for the lifetime of the current thread.
-pub fn enable_cache() {
-    CACHE.set(Some(ChecksumCache::default()));
+pub fn enable_checksum_cache() {
+    CHECKSUM_CACHE.set(Some(ChecksumCache::default()));
 }
 
 fn cached_checksum(bytes: &Bytes) -> Option<u32> {
     if bytes.len() < MIN_CACHED_LEN {
         return None;
     }
-    CACHE.with_borrow_mut(|cache| Some(cache.as_mut()?.checksum(bytes)))
+    CHECKSUM_CACHE.with_borrow_mut(|cache| Some(cache.as_mut()?.checksum(bytes)))
 }
 
 /// Returns the CRC-32 of `bytes`.
-pub fn of(bytes: &Bytes) -> u32 {
+pub fn checksum(bytes: &Bytes) -> u32 {
     cached_checksum(bytes).unwrap_or_else(|| crc32fast::hash(bytes))
 }
 
 /// Feeds `bytes` into the running checksum `sum`.
-pub fn add(sum: &mut Hasher, bytes: &Bytes) {
+pub fn update_checksum(sum: &mut Hasher, bytes: &Bytes) {
     match cached_checksum(bytes) {
         Some(cached) => sum.combine(&Hasher::new_with_initial_len(cached, bytes.len() as u64)),
         None => sum.update(bytes),
@@ -76,7 +76,11 @@ pub fn add(sum: &mut Hasher, bytes: &Bytes) {
 
 // Released names.
 #[doc(hidden)]
-pub use self::enable_cache as remember;
+pub use self::checksum as of;
+#[doc(hidden)]
+pub use self::enable_checksum_cache as remember;
+#[doc(hidden)]
+pub use self::update_checksum as add;
 
 #[cfg(test)]
 mod tests {
@@ -84,18 +88,19 @@ mod tests {
 
     #[test]
     fn cached_checksums_are_correct_despite_address_reuse() {
-        enable_cache();
+        enable_checksum_cache();
         for round in 0..100 {
             let whole = Bytes::from(vec![round; 1 << 20]);
             for bytes in [whole.clone(), whole.slice(..MIN_CACHED_LEN), whole.slice(1..9), whole] {
                 let mut sum = Hasher::new();
                 sum.update(b"head");
-                add(&mut sum, &bytes);
+                update_checksum(&mut sum, &bytes);
                 assert_eq!(sum.finalize(), crc32fast::hash(&[b"head", &bytes[..]].concat()));
-                assert_eq!(of(&bytes), crc32fast::hash(&bytes));
+                assert_eq!(checksum(&bytes), crc32fast::hash(&bytes));
             }
         }
-        let cached_bytes = CACHE.with_borrow(|cache| cache.as_ref().map(|cache| cache.bytes));
+        let cached_bytes =
+            CHECKSUM_CACHE.with_borrow(|cache| cache.as_ref().map(|cache| cache.total_bytes));
         assert!(
             cached_bytes
                 .is_some_and(|cached_bytes| (MAX_CACHED_BYTES / 2..=MAX_CACHED_BYTES)

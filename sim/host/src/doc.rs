@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::settings::{Field, Settings, nearest};
+use crate::settings::{SettingField, Settings, suggest_spelling};
 use crate::text::LineIndex;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -15,11 +15,11 @@ use toml::de::{DeTable, DeValue};
 pub use crate::problem::Problem;
 pub use crate::text::FILE_MAX;
 
-const DEPTH_MAX: usize = 32;
+const NESTING_DEPTH_MAX: usize = 32;
 
 /// A raw value, before it is parsed as a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
+pub enum RawValue {
     /// A string, number or boolean, as text.
     One(String),
     /// A list of strings, numbers or booleans, as text.
@@ -28,23 +28,23 @@ pub enum Value {
 
 /// A value and its source location.
 #[derive(Clone, Debug)]
-pub struct Item {
+pub struct LocatedValue {
     /// The value.
-    pub value: Value,
+    pub value: RawValue,
     /// `file:line:column` of the value, or `--set`.
     pub place: String,
 }
 
 /// A parsed TOML file, flattened to dotted keys.
 #[derive(Clone, Debug, Default)]
-pub struct Doc {
-    items: BTreeMap<String, Item>,
-    tables: BTreeMap<String, String>,
+pub struct TomlDoc {
+    items: BTreeMap<String, LocatedValue>,
+    table_locations: BTreeMap<String, String>,
 }
 
-impl Doc {
+impl TomlDoc {
     /// Parses `text`, the contents of `file`, and prepends `prefix` to every key.
-    pub fn parse(file: &str, text: &str, prefix: &str) -> Result<Doc, Vec<Problem>> {
+    pub fn parse(file: &str, text: &str, prefix: &str) -> Result<TomlDoc, Vec<Problem>> {
         let problem =
             |place: String, text: String| vec![Problem { place, key: String::new(), text }];
         if text.len() > FILE_MAX {
@@ -52,75 +52,104 @@ impl Doc {
             return Err(problem(file.to_string(), size));
         }
         // The parser recurses on brackets, so check the nesting depth first.
-        let lines = LineIndex::new(file, text);
+        let line_index = LineIndex::new(file, text);
         if let Some(at) = find_excess_nesting(text) {
-            return Err(problem(lines.locate(at), format!("nested deeper than {DEPTH_MAX}")));
+            return Err(problem(
+                line_index.format_location(at),
+                format!("nested deeper than {NESTING_DEPTH_MAX}"),
+            ));
         }
         let table = DeTable::parse(text).map_err(|e| {
             let at = e.span().map_or(0, |s| s.start);
-            problem(lines.locate(at), e.message().to_string())
+            problem(line_index.format_location(at), e.message().to_string())
         })?;
-        let mut flattener = Flattener { lines, doc: Doc::default(), problems: Vec::new() };
-        flattener.table(prefix, table.get_ref(), 0);
+        let mut flattener =
+            TomlFlattener { line_index, doc: TomlDoc::default(), problems: Vec::new() };
+        flattener.flatten_table(prefix, table.get_ref(), 0);
         if flattener.problems.is_empty() { Ok(flattener.doc) } else { Err(flattener.problems) }
     }
 
     /// Adds all keys of `other`, overwriting existing ones.
-    pub fn merge(&mut self, other: Doc) {
+    pub fn merge(&mut self, other: TomlDoc) {
         self.items.extend(other.items);
-        self.tables.extend(other.tables);
+        self.table_locations.extend(other.table_locations);
     }
 
     /// Removes a key, or a table and everything in it.
-    pub fn forget(&mut self, path: &str) {
+    pub fn remove(&mut self, path: &str) {
         let prefix = format!("{path}.");
         self.items.retain(|key, _| key != path && !key.starts_with(&prefix));
-        self.tables.retain(|key, _| key != path && !key.starts_with(&prefix));
+        self.table_locations.retain(|key, _| key != path && !key.starts_with(&prefix));
+    }
+
+    /// The released name of [`Self::remove`].
+    #[doc(hidden)]
+    pub fn forget(&mut self, path: &str) {
+        self.remove(path)
     }
 
     /// Uses `other` as a fallback: copies each of its tables that this document lacks. A table that
     /// both have is not merged. Keys directly in the table `top` are never copied.
-    pub fn underlay(&mut self, other: Doc, top: &str) {
+    pub fn add_missing_tables(&mut self, other: TomlDoc, top: &str) {
         let table = |key: &str| key.rsplit_once('.').map_or("", |(up, _)| up).to_string();
-        let tables = &self.tables;
+        let tables = &self.table_locations;
         let missing = |key: &str| table(key) != top && !tables.contains_key(&table(key));
         let items: Vec<_> = other.items.into_iter().filter(|(key, _)| missing(key)).collect();
         self.items.extend(items);
-        for (path, place) in other.tables {
-            self.tables.entry(path).or_insert(place);
+        for (path, place) in other.table_locations {
+            self.table_locations.entry(path).or_insert(place);
         }
+    }
+
+    /// The released name of [`Self::add_missing_tables`].
+    #[doc(hidden)]
+    pub fn underlay(&mut self, other: TomlDoc, top: &str) {
+        self.add_missing_tables(other, top)
     }
 
     /// Sets a key from the command line. A list is written `a,b`.
     pub fn set(&mut self, key: &str, text: &str) {
-        let many = matches!(self.items.get(key), Some(Item { value: Value::Many(_), .. }));
+        let many =
+            matches!(self.items.get(key), Some(LocatedValue { value: RawValue::Many(_), .. }));
         let value = if many {
-            Value::Many(text.split(',').map(|s| s.trim().to_string()).collect())
+            RawValue::Many(text.split(',').map(|s| s.trim().to_string()).collect())
         } else {
-            Value::One(text.to_string())
+            RawValue::One(text.to_string())
         };
-        self.items.insert(key.to_string(), Item { value, place: "--set".to_string() });
+        self.items.insert(key.to_string(), LocatedValue { value, place: "--set".to_string() });
     }
 
     /// Replaces every occurrence of `word` in all values with `text`.
-    pub fn fill(&mut self, word: &str, text: &str) {
+    pub fn replace_in_values(&mut self, word: &str, text: &str) {
         for item in self.items.values_mut() {
             match &mut item.value {
-                Value::One(value) => *value = value.replace(word, text),
-                Value::Many(values) => {
+                RawValue::One(value) => *value = value.replace(word, text),
+                RawValue::Many(values) => {
                     values.iter_mut().for_each(|value| *value = value.replace(word, text))
                 }
             }
         }
     }
 
+    /// The released name of [`Self::replace_in_values`].
+    #[doc(hidden)]
+    pub fn fill(&mut self, word: &str, text: &str) {
+        self.replace_in_values(word, text)
+    }
+
     /// Sets `key` to a derived value, unless it is already set.
-    pub fn derive(&mut self, key: &str, item: Item) {
+    pub fn set_if_absent(&mut self, key: &str, item: LocatedValue) {
         self.items.entry(key.to_string()).or_insert(item);
     }
 
+    /// The released name of [`Self::set_if_absent`].
+    #[doc(hidden)]
+    pub fn derive(&mut self, key: &str, item: LocatedValue) {
+        self.set_if_absent(key, item)
+    }
+
     /// Copies every key under `table` to the top level, so that `table.a.b` overrides `a.b`.
-    pub fn raise(&mut self, table: &str) {
+    pub fn promote_table(&mut self, table: &str) {
         let prefix = format!("{table}.");
         let below = self
             .items
@@ -130,15 +159,21 @@ impl Doc {
         self.items.extend(overrides);
     }
 
+    /// The released name of [`Self::promote_table`].
+    #[doc(hidden)]
+    pub fn raise(&mut self, table: &str) {
+        self.promote_table(table)
+    }
+
     /// The value of a key.
-    pub fn get(&self, key: &str) -> Option<&Item> {
+    pub fn get(&self, key: &str) -> Option<&LocatedValue> {
         self.items.get(key)
     }
 
     /// Returns whether the document contains the table `path`, explicitly or through a key under
     /// it.
     pub fn has_table(&self, path: &str) -> bool {
-        self.tables.contains_key(path)
+        self.table_locations.contains_key(path)
     }
 
     /// All keys.
@@ -149,7 +184,7 @@ impl Doc {
     /// Returns the sorted names of the keys and tables directly under `path`.
     pub fn children(&self, path: &str) -> Vec<String> {
         let prefix = format!("{path}.");
-        let below = self.items.keys().chain(self.tables.keys());
+        let below = self.items.keys().chain(self.table_locations.keys());
         let names: BTreeSet<&str> = below
             .filter_map(|k| k.strip_prefix(&prefix))
             .filter_map(|rest| rest.split('.').next())
@@ -158,19 +193,27 @@ impl Doc {
     }
 
     /// Returns the number of `[[path]]` tables.
+    pub fn count_tables(&self, path: &str) -> usize {
+        (0..).take_while(|i| self.table_locations.contains_key(&format!("{path}.{i}"))).count()
+    }
+
+    /// The released name of [`Self::count_tables`].
+    #[doc(hidden)]
     pub fn count(&self, path: &str) -> usize {
-        (0..).take_while(|i| self.tables.contains_key(&format!("{path}.{i}"))).count()
+        self.count_tables(path)
     }
 
     /// Returns the source location of `key`, or else of its nearest enclosing table.
     fn location_of(&self, key: &str) -> String {
         let ancestors = std::iter::successors(Some(key), |path| Some(path.rsplit_once('.')?.0));
-        let place = |path| self.items.get(path).map(|i| &i.place).or_else(|| self.tables.get(path));
+        let place = |path| {
+            self.items.get(path).map(|i| &i.place).or_else(|| self.table_locations.get(path))
+        };
         ancestors.chain([""]).find_map(place).cloned().unwrap_or_default()
     }
 }
 
-/// Returns the offset at which brackets nest deeper than `DEPTH_MAX`, if they do. Ignores strings
+/// Returns the offset at which brackets nest deeper than `NESTING_DEPTH_MAX`, if they do. Ignores strings
 /// and comments.
 fn find_excess_nesting(text: &str) -> Option<usize> {
     let mut depth = 0usize;
@@ -211,7 +254,7 @@ fn find_excess_nesting(text: &str) -> Option<usize> {
             b']' | b'}' => depth = depth.saturating_sub(1),
             _ => {}
         }
-        if depth > DEPTH_MAX {
+        if depth > NESTING_DEPTH_MAX {
             return Some(i);
         }
         i += 1;
@@ -219,57 +262,59 @@ fn find_excess_nesting(text: &str) -> Option<usize> {
     None
 }
 
-struct Flattener<'a> {
-    lines: LineIndex<'a>,
-    doc: Doc,
+struct TomlFlattener<'a> {
+    line_index: LineIndex<'a>,
+    doc: TomlDoc,
     problems: Vec<Problem>,
 }
 
-impl Flattener<'_> {
-    fn table(&mut self, path: &str, table: &DeTable<'_>, at: usize) {
-        let location = self.lines.locate(at);
-        self.doc.tables.insert(path.to_string(), location);
+impl TomlFlattener<'_> {
+    fn flatten_table(&mut self, path: &str, table: &DeTable<'_>, at: usize) {
+        let location = self.line_index.format_location(at);
+        self.doc.table_locations.insert(path.to_string(), location);
         for (key, value) in table.iter() {
             let name = key.get_ref();
             let dotted = if path.is_empty() { name.to_string() } else { format!("{path}.{name}") };
-            self.value(&dotted, value, key.span().start);
+            self.flatten_value(&dotted, value, key.span().start);
         }
     }
 
-    fn value(&mut self, path: &str, value: &Spanned<DeValue<'_>>, key_at: usize) {
+    fn flatten_value(&mut self, path: &str, value: &Spanned<DeValue<'_>>, key_at: usize) {
         let at = value.span().start;
         match value.get_ref() {
-            DeValue::Table(table) => self.table(path, table, key_at),
-            DeValue::Array(array) if array.iter().any(|v| is_nested(v.get_ref())) => {
+            DeValue::Table(table) => self.flatten_table(path, table, key_at),
+            DeValue::Array(array) if array.iter().any(|v| is_table_or_array(v.get_ref())) => {
                 for (i, element) in array.iter().enumerate() {
-                    self.value(&format!("{path}.{i}"), element, element.span().start);
+                    self.flatten_value(&format!("{path}.{i}"), element, element.span().start);
                 }
             }
             DeValue::Array(array) => {
                 let mut many = Vec::new();
                 for element in array.iter() {
-                    match scalar(element.get_ref()) {
+                    match scalar_to_string(element.get_ref()) {
                         Some(text) => many.push(text),
-                        None => self.reject(path, element.span().start, element.get_ref()),
+                        None => {
+                            self.reject_value_type(path, element.span().start, element.get_ref())
+                        }
                     }
                 }
-                self.put(path, Value::Many(many), at);
+                self.insert_value(path, RawValue::Many(many), at);
             }
-            other => match scalar(other) {
-                Some(text) => self.put(path, Value::One(text), at),
-                None => self.reject(path, at, other),
+            other => match scalar_to_string(other) {
+                Some(text) => self.insert_value(path, RawValue::One(text), at),
+                None => self.reject_value_type(path, at, other),
             },
         }
     }
 
-    fn put(&mut self, path: &str, value: Value, at: usize) {
-        let place = self.lines.locate(at);
-        self.doc.items.insert(path.to_string(), Item { value, place });
+    fn insert_value(&mut self, path: &str, value: RawValue, at: usize) {
+        let place = self.line_index.format_location(at);
+        self.doc.items.insert(path.to_string(), LocatedValue { value, place });
     }
 
-    fn reject(&mut self, path: &str, at: usize, value: &DeValue<'_>) {
+    fn reject_value_type(&mut self, path: &str, at: usize, value: &DeValue<'_>) {
         self.problems.push(Problem {
-            place: self.lines.locate(at),
+            place: self.line_index.format_location(at),
             key: path.to_string(),
             text: format!("a value of type {} is not supported here", value.type_str()),
         });
@@ -277,11 +322,11 @@ impl Flattener<'_> {
 }
 
 /// Returns whether `value` is a table or an array. A list that contains one is flattened by index.
-fn is_nested(value: &DeValue<'_>) -> bool {
+fn is_table_or_array(value: &DeValue<'_>) -> bool {
     value.is_table() || value.is_array()
 }
 
-fn scalar(value: &DeValue<'_>) -> Option<String> {
+fn scalar_to_string(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(s) => Some(s.to_string()),
         DeValue::Integer(n) if n.radix() == 10 => Some(n.as_str().to_string()),
@@ -293,7 +338,7 @@ fn scalar(value: &DeValue<'_>) -> Option<String> {
 
 /// The effective value of a setting, as printed by `show`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Effective {
+pub struct EffectiveSetting {
     /// The dotted key.
     pub key: String,
     /// The value as text.
@@ -303,75 +348,99 @@ pub struct Effective {
 }
 
 /// Reads a document section by section. Keys that are never read are reported as unknown.
-pub struct Reader<'a> {
+pub struct SettingsReader<'a> {
     /// The document.
-    pub doc: &'a Doc,
-    expected: BTreeMap<String, Vec<String>>,
-    consumed: BTreeSet<String>,
+    pub doc: &'a TomlDoc,
+    valid_keys_by_section: BTreeMap<String, Vec<String>>,
+    consumed_keys: BTreeSet<String>,
     /// The errors found so far.
     pub problems: Vec<Problem>,
     /// The effective values of the settings read so far.
-    pub effective: Vec<Effective>,
+    pub effective: Vec<EffectiveSetting>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> SettingsReader<'a> {
     /// Creates a reader for `doc`.
-    pub fn new(doc: &'a Doc) -> Reader<'a> {
-        Reader {
+    pub fn new(doc: &'a TomlDoc) -> SettingsReader<'a> {
+        SettingsReader {
             doc,
-            expected: BTreeMap::new(),
-            consumed: BTreeSet::new(),
+            valid_keys_by_section: BTreeMap::new(),
+            consumed_keys: BTreeSet::new(),
             problems: Vec::new(),
             effective: Vec::new(),
         }
     }
 
     /// Records an error at the location of `key`.
-    pub fn problem(&mut self, key: &str, text: impl Into<String>) {
+    pub fn add_problem(&mut self, key: &str, text: impl Into<String>) {
         let place = self.doc.location_of(key);
         self.problems.push(Problem { place, key: key.to_string(), text: text.into() });
     }
 
+    /// The released name of [`Self::add_problem`].
+    #[doc(hidden)]
+    pub fn problem(&mut self, key: &str, text: impl Into<String>) {
+        self.add_problem(key, text)
+    }
+
     /// Declares `name` as a valid key in `section`, and returns its dotted key.
-    pub fn expect(&mut self, section: &str, name: &str) -> String {
-        self.expected.entry(section.to_string()).or_default().push(name.to_string());
+    pub fn declare_key(&mut self, section: &str, name: &str) -> String {
+        self.valid_keys_by_section.entry(section.to_string()).or_default().push(name.to_string());
         let key = if section.is_empty() { name.to_string() } else { format!("{section}.{name}") };
-        self.consumed.insert(key.clone());
+        self.consumed_keys.insert(key.clone());
         key
+    }
+
+    /// The released name of [`Self::declare_key`].
+    #[doc(hidden)]
+    pub fn expect(&mut self, section: &str, name: &str) -> String {
+        self.declare_key(section, name)
     }
 
     /// Returns the number of `[[name]]` tables, and declares `name` as a valid top-level key, so that
     /// it is suggested for a misspelt table even if there is none.
-    pub fn tables(&mut self, name: &str) -> usize {
-        self.expected.entry(String::new()).or_default().push(name.to_string());
-        self.doc.count(name)
+    pub fn declare_and_count_tables(&mut self, name: &str) -> usize {
+        self.valid_keys_by_section.entry(String::new()).or_default().push(name.to_string());
+        self.doc.count_tables(name)
     }
 
     /// Reads a single value, if the key is set.
-    pub fn one(&mut self, section: &str, name: &str) -> Option<String> {
-        let key = self.expect(section, name);
+    pub fn read_scalar(&mut self, section: &str, name: &str) -> Option<String> {
+        let key = self.declare_key(section, name);
         match self.doc.get(&key).map(|i| i.value.clone()) {
-            Some(Value::One(text)) => Some(text),
-            Some(Value::Many(_)) => {
-                self.problem(&key, "expected a single value, not a list");
+            Some(RawValue::One(text)) => Some(text),
+            Some(RawValue::Many(_)) => {
+                self.add_problem(&key, "expected a single value, not a list");
                 None
             }
             None => None,
         }
     }
 
+    /// The released name of [`Self::read_scalar`].
+    #[doc(hidden)]
+    pub fn one(&mut self, section: &str, name: &str) -> Option<String> {
+        self.read_scalar(section, name)
+    }
+
     /// Reads a list. Returns an empty list if the key is not set.
-    pub fn many(&mut self, section: &str, name: &str) -> Vec<String> {
-        let key = self.expect(section, name);
+    pub fn read_list(&mut self, section: &str, name: &str) -> Vec<String> {
+        let key = self.declare_key(section, name);
         let item = self.doc.get(&key).cloned();
         let list = match &item {
-            Some(Item { value: Value::Many(list), .. }) => list.clone(),
-            Some(Item { value: Value::One(one), .. }) => vec![one.clone()],
+            Some(LocatedValue { value: RawValue::Many(list), .. }) => list.clone(),
+            Some(LocatedValue { value: RawValue::One(one), .. }) => vec![one.clone()],
             None => return Vec::new(),
         };
         let origin = item.map_or_else(String::new, |i| i.place);
-        self.effective.push(Effective { key, value: list.join(", "), origin });
+        self.effective.push(EffectiveSetting { key, value: list.join(", "), origin });
         list
+    }
+
+    /// The released name of [`Self::read_list`].
+    #[doc(hidden)]
+    pub fn many(&mut self, section: &str, name: &str) -> Vec<String> {
+        self.read_list(section, name)
     }
 
     /// Reads a settings struct from `section`. `suffix` is appended to each key (`.value` in
@@ -389,25 +458,25 @@ impl<'a> Reader<'a> {
         &mut self,
         section: &str,
         suffix: &str,
-        fields: &[Field],
+        fields: &[SettingField],
         set: &mut dyn FnMut(&str, &str) -> Result<(), String>,
     ) {
         for field in fields {
-            let key = self.expect(section, field.name);
+            let key = self.declare_key(section, field.name);
             let key = format!("{key}{suffix}");
-            self.consumed.insert(key.clone());
+            self.consumed_keys.insert(key.clone());
             let Some(item) = self.doc.get(&key).cloned() else {
                 if !field.default.is_empty() {
                     let value = field.default.to_string();
                     let origin = "default".to_string();
-                    self.effective.push(Effective { key, value, origin });
+                    self.effective.push(EffectiveSetting { key, value, origin });
                 }
                 continue;
             };
             let text = match &item.value {
-                Value::One(text) => text.clone(),
-                Value::Many(_) => {
-                    self.problem(&key, format!("expected a single {}, not a list", field.kind));
+                RawValue::One(text) => text.clone(),
+                RawValue::Many(_) => {
+                    self.add_problem(&key, format!("expected a single {}, not a list", field.kind));
                     continue;
                 }
             };
@@ -417,17 +486,25 @@ impl<'a> Reader<'a> {
                     _ if why.contains("allowed") || field.kind == "word" => String::new(),
                     range => format!(" (allowed: {})", range.replace("..", " to ")),
                 };
-                self.problem(&key, format!("{why}{allowed}"));
+                self.add_problem(&key, format!("{why}{allowed}"));
             }
-            self.effective.push(Effective { key, value: text, origin: item.place });
+            self.effective.push(EffectiveSetting { key, value: text, origin: item.place });
         }
     }
 
     /// Adds the value of `key`, if it is set, to the effective values.
-    pub fn note(&mut self, key: &str) {
-        if let Some(Item { value: Value::One(value), place }) = self.doc.get(key).cloned() {
-            self.effective.push(Effective { key: key.to_string(), value, origin: place });
+    pub fn record_effective(&mut self, key: &str) {
+        if let Some(LocatedValue { value: RawValue::One(value), place }) =
+            self.doc.get(key).cloned()
+        {
+            self.effective.push(EffectiveSetting { key: key.to_string(), value, origin: place });
         }
+    }
+
+    /// The released name of [`Self::record_effective`].
+    #[doc(hidden)]
+    pub fn note(&mut self, key: &str) {
+        self.record_effective(key)
     }
 
     /// Accepts every key under `path`, so that none is reported as unknown.
@@ -435,14 +512,18 @@ impl<'a> Reader<'a> {
         let prefix = format!("{path}.");
         let keys: Vec<String> =
             self.doc.keys().filter(|k| k.starts_with(&prefix)).map(str::to_string).collect();
-        self.consumed.extend(keys);
-        self.expect("", path);
+        self.consumed_keys.extend(keys);
+        self.declare_key("", path);
     }
 
     /// Reports every key that was not read as unknown, and suggests the closest valid key.
     pub fn finish(&mut self) {
-        let unknown: Vec<String> =
-            self.doc.keys().filter(|k| !self.consumed.contains(*k)).map(str::to_string).collect();
+        let unknown: Vec<String> = self
+            .doc
+            .keys()
+            .filter(|k| !self.consumed_keys.contains(*k))
+            .map(str::to_string)
+            .collect();
         let mut reported = BTreeSet::new();
         for key in unknown {
             let (mut section, mut name) = key.rsplit_once('.').unwrap_or(("", &key));
@@ -456,19 +537,19 @@ impl<'a> Reader<'a> {
             if !reported.insert((section.to_string(), name.to_string())) {
                 continue;
             }
-            let hint = match nearest(name, known.iter().map(String::as_str)) {
+            let hint = match suggest_spelling(name, known.iter().map(String::as_str)) {
                 Some(near) => format!("unknown key; did you mean `{near}`?"),
                 None if known.is_empty() => "unknown key".to_string(),
                 None => format!("unknown key; valid keys here: {}", known.join(", ")),
             };
-            self.problem(&key, hint);
+            self.add_problem(&key, hint);
         }
     }
 
     fn valid_keys(&self, section: &str) -> Vec<String> {
-        let mut known = self.expected.get(section).cloned().unwrap_or_default();
+        let mut known = self.valid_keys_by_section.get(section).cloned().unwrap_or_default();
         let prefix = if section.is_empty() { String::new() } else { format!("{section}.") };
-        for other in self.expected.keys().filter(|s| !s.is_empty()) {
+        for other in self.valid_keys_by_section.keys().filter(|s| !s.is_empty()) {
             if let Some(rest) = other.strip_prefix(&prefix) {
                 known.extend(rest.split('.').next().map(str::to_string));
             }
@@ -482,3 +563,15 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 #[path = "doc_tests.rs"]
 mod tests;
+
+// Released names.
+#[doc(hidden)]
+pub use self::EffectiveSetting as Effective;
+#[doc(hidden)]
+pub use self::LocatedValue as Item;
+#[doc(hidden)]
+pub use self::RawValue as Value;
+#[doc(hidden)]
+pub use self::SettingsReader as Reader;
+#[doc(hidden)]
+pub use self::TomlDoc as Doc;

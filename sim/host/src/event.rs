@@ -19,7 +19,7 @@ pub struct Role {
 
 /// The importance of an event, which determines the output that shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Weight {
+pub enum EventWeight {
     /// Shown only by `--trace full`.
     Fine,
     /// Also shown by `--trace short`.
@@ -40,8 +40,8 @@ pub trait Event: Any + Debug {
     /// wall-clock time.
     fn facts(&self, facts: &mut DigestWriter<'_>);
     /// The event's importance to a reader.
-    fn weight(&self) -> Weight {
-        Weight::Detail
+    fn weight(&self) -> EventWeight {
+        EventWeight::Detail
     }
     /// Returns whether the event is a warning for the operator.
     fn warns(&self) -> bool {
@@ -185,8 +185,8 @@ macro_rules! events {
                 }
             }
 
-            fn weight(&self) -> $crate::Weight {
-                use $crate::Weight::*;
+            fn weight(&self) -> $crate::EventWeight {
+                use $crate::EventWeight::*;
                 match self { $( $event::$name $({ $($field),* })? => $weight, )* }
             }
 

@@ -67,23 +67,23 @@ use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 
-pub use backend::{Class, OpenMode, Style, TrySendError};
-pub use calibration::{Calibration, Job};
+pub use backend::{DeliveryMode, IoClass, OpenMode, TrySendError};
+pub use calibration::{BenchmarkFn, Calibration};
 pub use chunks::Chunks;
 pub use clock::{Alarm, Clock, Mono, Wall};
-pub use disk::{Disk, File, is_full};
-pub use event::{DigestField, DigestWriter, Event, Role, Weight};
+pub use disk::{Disk, File, is_disk_full};
+pub use event::{DigestField, DigestWriter, Event, EventWeight, Role};
 pub use lock::Mutex;
 pub use members::{Member, Members};
 #[doc(hidden)]
 pub use memory::Reservation as Claim;
 pub use memory::{Memory, Reservation};
 pub use net::{Addr, Conn, Listener, Net, Receiver, Sender};
-pub use plants::{Plant, joined};
+pub use plants::{InjectedBug, concat_bug_lists};
 pub use rng::Rng;
 pub use thread::{CancelOnDrop, Task, Thread, Work};
 
-use backend::{Backend, Done, Op, OpFuture};
+use backend::{Backend, Op, OpFuture, OpOutput};
 
 /// A node's handle to its host, valid for one boot. Cheap to clone.
 #[derive(Clone)]
@@ -102,12 +102,18 @@ impl Host {
     /// Returns a handle to the same host whose file names are relative to the directory `folder`,
     /// which must end in `/`. This gives a component of a node a separate directory. All other
     /// resources are shared.
-    pub fn below(&self, folder: &str) -> Host {
+    pub fn with_subdir(&self, folder: &str) -> Host {
         debug_assert!(folder.ends_with('/'));
         Host {
             backend: self.backend.clone(),
             dir_prefix: format!("{}{folder}", self.dir_prefix).into(),
         }
+    }
+
+    /// The released name of [`Self::with_subdir`].
+    #[doc(hidden)]
+    pub fn below(&self, folder: &str) -> Host {
+        self.with_subdir(folder)
     }
 
     /// The host's name, which peers use to connect to it (`n3`).
@@ -161,36 +167,68 @@ impl Host {
 
     /// Completes when a graceful shutdown is requested, or immediately if it already has been.
     pub async fn stopping(&self) {
-        let _ = self.op(Op::Stopping).await;
+        let _ = self.op_future(Op::Stopping).await;
     }
 
     /// Stores a value in the host's memory for the next boot, in the way that the page cache
     /// survives a process restart. This also works while the current boot is ending. The real
     /// backend drops the value, because the operating system provides such caching there.
-    pub fn leave<T: Any + Send>(&self, state: T) {
+    pub fn retain_for_next_boot<T: Any + Send>(&self, state: T) {
         self.backend.leave(Box::new(state));
     }
 
-    /// Takes the value that the previous boot stored with [`Host::leave`], unless the host has lost
+    /// The released name of [`Self::retain_for_next_boot`].
+    #[doc(hidden)]
+    pub fn leave<T: Any + Send>(&self, state: T) {
+        self.retain_for_next_boot(state)
+    }
+
+    /// Takes the value that the previous boot stored with [`Host::retain_for_next_boot`], unless the host has lost
     /// power since.
-    pub fn inherit<T: Any + Send>(&self) -> Option<T> {
+    pub fn take_retained<T: Any + Send>(&self) -> Option<T> {
         Some(*self.backend.inherit()?.downcast().ok()?)
     }
 
+    /// The released name of [`Self::take_retained`].
+    #[doc(hidden)]
+    pub fn inherit<T: Any + Send>(&self) -> Option<T> {
+        self.take_retained()
+    }
+
     /// Returns whether the injected bug `plant` is enabled. Always false outside simulation.
-    pub fn planted(&self, plant: Plant) -> bool {
+    pub fn is_bug_enabled(&self, plant: InjectedBug) -> bool {
         cfg!(madsim) && self.backend.planted(plant.0)
     }
 
-    fn op(&self, op: Op) -> impl Future<Output = std::io::Result<Done>> + Send + use<> {
+    /// The released name of [`Self::is_bug_enabled`].
+    #[doc(hidden)]
+    pub fn planted(&self, plant: InjectedBug) -> bool {
+        self.is_bug_enabled(plant)
+    }
+
+    fn op_future(&self, op: Op) -> impl Future<Output = std::io::Result<OpOutput>> + Send + use<> {
         OpFuture::new(self.backend.clone(), op)
     }
 }
 
 // Released names.
 #[doc(hidden)]
+pub use self::BenchmarkFn as Job;
+#[doc(hidden)]
 pub use self::CancelOnDrop as Until;
+#[doc(hidden)]
+pub use self::DeliveryMode as Style;
 #[doc(hidden)]
 pub use self::DigestField as Fact;
 #[doc(hidden)]
 pub use self::DigestWriter as Facts;
+#[doc(hidden)]
+pub use self::EventWeight as Weight;
+#[doc(hidden)]
+pub use self::InjectedBug as Plant;
+#[doc(hidden)]
+pub use self::IoClass as Class;
+#[doc(hidden)]
+pub use self::concat_bug_lists as joined;
+#[doc(hidden)]
+pub use self::is_disk_full as is_full;

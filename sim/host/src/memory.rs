@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::backend::{Backend, ClaimId, MemoryOp, Op, request};
+use crate::backend::{Backend, MemoryOp, Op, ReservationId, submit_on_poll};
 
 /// A host's memory accounting. Cheap to clone.
 #[derive(Clone)]
@@ -31,17 +31,29 @@ impl Memory {
     ///
     /// # Errors
     /// `OutOfMemory` if the size exceeds the limit for one object, or the available memory.
-    pub fn claim(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
+    pub fn reserve(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
         let id = self.backend.memory(MemoryOp::Claim { what, bytes })?;
         Ok(Reservation { backend: self.backend.clone(), id, bytes })
+    }
+
+    /// The released name of [`Self::reserve`].
+    #[doc(hidden)]
+    pub fn claim(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
+        self.reserve(what, bytes)
     }
 
     /// Accounts for a short-lived object of `bytes` bytes, which immediately becomes garbage.
     ///
     /// # Errors
-    /// The same as for [`Memory::claim`].
-    pub fn allocate(&self, what: &'static str, bytes: u64) -> io::Result<()> {
+    /// The same as for [`Memory::reserve`].
+    pub fn allocate_transient(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         self.backend.memory(MemoryOp::Allocate { what, bytes }).map(drop)
+    }
+
+    /// The released name of [`Self::allocate_transient`].
+    #[doc(hidden)]
+    pub fn allocate(&self, what: &'static str, bytes: u64) -> io::Result<()> {
+        self.allocate_transient(what, bytes)
     }
 
     /// Returns the process's memory usage in bytes: reservations plus uncollected garbage. In
@@ -53,14 +65,20 @@ impl Memory {
     /// Returns a buffer with the same contents as `bytes`. All simulated hosts share one real
     /// machine's memory, so equal buffers, such as a value that each host decodes, are stored only
     /// once. Nodes cannot observe the difference.
-    pub fn share(&self, bytes: Bytes) -> Bytes {
+    pub fn deduplicate(&self, bytes: Bytes) -> Bytes {
         self.backend.share(bytes)
+    }
+
+    /// The released name of [`Self::deduplicate`].
+    #[doc(hidden)]
+    pub fn share(&self, bytes: Bytes) -> Bytes {
+        self.deduplicate(bytes)
     }
 
     /// Runs a full, compacting garbage collection, which pauses all threads of the host. Does
     /// nothing if the host has no garbage collector.
     pub async fn collect(&self) {
-        let _ = request(&self.backend, Op::Collect).await;
+        let _ = submit_on_poll(&self.backend, Op::Collect).await;
     }
 }
 
@@ -68,7 +86,7 @@ impl Memory {
 /// memory.
 pub struct Reservation {
     backend: Arc<dyn Backend>,
-    id: ClaimId,
+    id: ReservationId,
     bytes: u64,
 }
 
@@ -77,14 +95,20 @@ impl Reservation {
     /// releases the difference.
     ///
     /// # Errors
-    /// The same as for [`Memory::claim`], applied to the added bytes. On error, the reservation is
+    /// The same as for [`Memory::reserve`], applied to the added bytes. On error, the reservation is
     /// unchanged.
-    pub fn set(&mut self, bytes: u64) -> io::Result<()> {
+    pub fn resize(&mut self, bytes: u64) -> io::Result<()> {
         if bytes != self.bytes {
             self.backend.memory(MemoryOp::Resize { claim: self.id, bytes })?;
             self.bytes = bytes;
         }
         Ok(())
+    }
+
+    /// The released name of [`Self::resize`].
+    #[doc(hidden)]
+    pub fn set(&mut self, bytes: u64) -> io::Result<()> {
+        self.resize(bytes)
     }
 
     /// The reservation's size in bytes.

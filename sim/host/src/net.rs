@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use crate::Chunks;
 use crate::backend::{
-    Backend, Class, Close, ConnId, Done, ListenerId, Op, OpFuture, Style, TrySendError,
-    expect_done, request,
+    Backend, CloseMode, ConnId, DeliveryMode, IoClass, ListenerId, Op, OpFuture, OpOutput,
+    TrySendError, expect_done, submit_on_poll,
 };
 
 /// An address to connect to or listen on: `n3:7000` in simulation, or `127.0.0.1:7000` on a real
@@ -42,19 +42,24 @@ impl Net {
     /// Listens on `addr`. Fails with `AddrInUse` if it already has a listener.
     pub async fn listen(&self, addr: &Addr) -> io::Result<Listener> {
         let listen = Op::Listen { addr: addr.clone() };
-        let done = request(&self.backend, listen).await?;
+        let done = submit_on_poll(&self.backend, listen).await?;
         expect_done!(done, Number(id) => Listener { backend: self.backend.clone(), id })
     }
 
     /// Connects to `addr`. Fails with `TimedOut` after `within`, or with `ConnectionRefused` if the
     /// host is up but has no listener.
-    pub async fn dial(&self, addr: &Addr, within: Duration, style: Style) -> io::Result<Conn> {
+    pub async fn dial(
+        &self,
+        addr: &Addr,
+        within: Duration,
+        style: DeliveryMode,
+    ) -> io::Result<Conn> {
         let op = Op::Dial { addr: addr.clone(), within, style };
-        conn(&self.backend, request(&self.backend, op).await?)
+        expect_conn(&self.backend, submit_on_poll(&self.backend, op).await?)
     }
 }
 
-fn conn(backend: &Arc<dyn Backend>, done: Done) -> io::Result<Conn> {
+fn expect_conn(backend: &Arc<dyn Backend>, done: OpOutput) -> io::Result<Conn> {
     expect_done!(done, Conn(id, peer) => Conn {
         peer,
         tx: Sender { backend: backend.clone(), id, closed: false },
@@ -72,7 +77,7 @@ impl Listener {
     /// Waits for the next incoming connection.
     pub async fn accept(&self) -> io::Result<Conn> {
         let op = Op::Accept { listener: self.id };
-        conn(&self.backend, request(&self.backend, op).await?)
+        expect_conn(&self.backend, submit_on_poll(&self.backend, op).await?)
     }
 
     /// Stops listening immediately, even while an `accept` is pending.
@@ -119,7 +124,7 @@ impl Sender {
     #[inline]
     pub fn send(
         &mut self,
-        class: Class,
+        class: IoClass,
         frame: Chunks,
     ) -> impl Future<Output = io::Result<()>> + Send + use<> {
         let op = OpFuture::started(self.backend.clone(), Op::Send { conn: self.id, class, frame });
@@ -128,7 +133,7 @@ impl Sender {
 
     /// Sends a message if it fits in the send window now.
     #[inline]
-    pub fn try_send(&mut self, class: Class, frame: Chunks) -> Result<(), TrySendError> {
+    pub fn try_send(&mut self, class: IoClass, frame: Chunks) -> Result<(), TrySendError> {
         self.backend.try_send(self.id, class, frame)
     }
 
@@ -145,20 +150,20 @@ impl Sender {
     /// Half-closes the connection. The peer's `recv` returns `None` after the messages sent so far.
     pub fn close(mut self) {
         self.closed = true;
-        self.backend.close(self.id, Close::Half);
+        self.backend.close(self.id, CloseMode::Half);
     }
 
     /// Closes both directions immediately. The peer sees a reset.
     pub fn abort(mut self) {
         self.closed = true;
-        self.backend.close(self.id, Close::Abort);
+        self.backend.close(self.id, CloseMode::Abort);
     }
 }
 
 impl Drop for Sender {
     fn drop(&mut self) {
         if !self.closed {
-            self.backend.close(self.id, Close::Half);
+            self.backend.close(self.id, CloseMode::Half);
         }
     }
 }
@@ -173,13 +178,13 @@ impl Receiver {
     /// Receives the next message. Returns `None` after a graceful close, and an error after a
     /// reset.
     pub async fn recv(&mut self) -> io::Result<Option<Chunks>> {
-        let done = request(&self.backend, Op::Recv { conn: self.id }).await?;
+        let done = submit_on_poll(&self.backend, Op::Recv { conn: self.id }).await?;
         expect_done!(done, Frame(frame) => frame)
     }
 }
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.backend.close(self.id, Close::Reader);
+        self.backend.close(self.id, CloseMode::Reader);
     }
 }

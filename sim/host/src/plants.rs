@@ -1,15 +1,15 @@
 //! Injected bugs: known bugs that can be switched on, to prove that the checks detect them. A node
-//! declares its bugs once, with `plants!`. Use [`joined`] to add those of a library.
+//! declares its bugs once, with `plants!`. Use [`concat_bug_lists`] to add those of a library.
 //!
 //! The symptoms of each bug are specified in the tests of the checks.
 
 /// An injected bug, identified by its name (`vote_before_fsync`). It can only be enabled in
 /// simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plant(pub &'static str);
+pub struct InjectedBug(pub &'static str);
 
 /// Concatenates two lists of injected bugs. `N` must be their combined length.
-pub const fn joined<const N: usize>(
+pub const fn concat_bug_lists<const N: usize>(
     first: &[(&'static str, &'static str)],
     second: &[(&'static str, &'static str)],
 ) -> [(&'static str, &'static str); N] {
@@ -54,7 +54,7 @@ macro_rules! plants {
 
         impl $name {
             $vis fn of(host: &$crate::Host) -> $name {
-                $name { $( $plant: host.planted($crate::Plant(stringify!($plant))), )+ }
+                $name { $( $plant: host.planted($crate::InjectedBug(stringify!($plant))), )+ }
             }
         }
     };

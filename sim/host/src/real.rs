@@ -42,17 +42,17 @@ use tokio_real::sync::watch;
 use tracing::{Level, debug, enabled, info, trace, warn};
 
 use crate::backend::{
-    Backend, BoxFuture, Class, Close, ConnId, Done, FileId, ListenerId, MemoryOp, Op, TaskId,
-    ThreadId, Ticket, TrySendError,
+    Backend, BoxFuture, CloseMode, ConnId, FileId, IoClass, ListenerId, MemoryOp, Op, OpOutput,
+    TaskId, ThreadId, Ticket, TrySendError,
 };
-use crate::{Addr, Chunks, Event, Host, Mono, Wall, Weight};
+use crate::{Addr, Chunks, Event, EventWeight, Host, Mono, Wall};
 
-use builder::Limits;
-pub use builder::{Bounds, Builder};
-use clock::Clocks;
-use disk::Files;
-use memory::Reservations;
-use net::Sockets;
+use builder::NetLimits;
+pub use builder::{ListenerLimits, MachineBuilder};
+use clock::BootClocks;
+use disk::DiskBackend;
+use memory::MemoryReservations;
+use net::NetBackend;
 use threads::ExecutorThreads;
 
 /// How long `shutdown` waits for running jobs, and then again for file operations in progress.
@@ -61,14 +61,14 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An operation in progress.
-type RunningOp = Pin<Box<dyn Future<Output = io::Result<Done>> + Send>>;
+type RunningOp = Pin<Box<dyn Future<Output = io::Result<OpOutput>> + Send>>;
 
 /// The state of a submitted operation.
 enum OpStatus {
-    Ready(io::Result<Done>),
+    Ready(io::Result<OpOutput>),
     Running(RunningOp),
     /// A task is blocking its thread. It only has to be woken when the boot ends.
-    Blocked,
+    BlockingThread,
 }
 
 /// One boot of a real machine.
@@ -78,10 +78,10 @@ pub struct Machine {
 }
 
 impl Machine {
-    fn boot(mut builder: Builder) -> io::Result<Machine> {
+    fn boot(mut builder: MachineBuilder) -> io::Result<Machine> {
         if let Some(descriptors) = getrlimit(Resource::Nofile).current {
             let fd_budget = usize::try_from(descriptors / 4).unwrap_or(usize::MAX);
-            builder.limits.connections = builder.limits.connections.min(fd_budget.max(1));
+            builder.limits.max_connections = builder.limits.max_connections.min(fd_budget.max(1));
         }
         let runtime = RuntimeBuilder::new_multi_thread()
             .worker_threads(2)
@@ -89,47 +89,47 @@ impl Machine {
             .thread_name(format!("{}/io", builder.name))
             .enable_all()
             .build()?;
-        let io = runtime.handle().clone();
-        let (stop, _) = watch::channel(false);
+        let io_runtime = runtime.handle().clone();
+        let (stop_requested, _) = watch::channel(false);
         let backend = Arc::new(RealBackend {
-            clocks: Clocks::start(),
-            ended: RwLock::new(false),
+            clocks: BootClocks::start(),
+            boot_ended: RwLock::new(false),
             tickets: Mutex::default(),
             reservations: Mutex::default(),
-            threads: ExecutorThreads::new(builder.name.clone(), stop.clone()),
+            threads: ExecutorThreads::new(builder.name.clone(), stop_requested.clone()),
             event_listener: builder.event_listener,
             files: builder
                 .data_dir
-                .map(|root| Files::open(root, builder.fsync_delay, io.clone()))
+                .map(|root| DiskBackend::open(root, builder.fsync_delay, io_runtime.clone()))
                 .transpose()?,
-            sockets: Sockets::new(builder.limits, builder.bounds, io.clone()),
+            sockets: NetBackend::new(builder.limits, builder.listener_limits, io_runtime.clone()),
             name: builder.name,
             last_logged: Mutex::default(),
-            stop,
-            io,
+            stop_requested,
+            io_runtime,
         });
         Ok(Machine { backend, runtime: Some(runtime) })
     }
 
     /// Returns a builder for a machine that stores its files under `data_dir`.
-    pub fn builder(name: &str, data_dir: PathBuf) -> Builder {
-        Builder { data_dir: Some(data_dir), ..Machine::diskless(name) }
+    pub fn builder(name: &str, data_dir: PathBuf) -> MachineBuilder {
+        MachineBuilder { data_dir: Some(data_dir), ..Machine::diskless(name) }
     }
 
     /// Returns a builder for a machine without a disk, for clients. All file operations on it fail.
-    pub fn diskless(name: &str) -> Builder {
-        let limits = Limits {
-            max_frame: 64 << 20,
-            max_received: 64 << 20,
+    pub fn diskless(name: &str) -> MachineBuilder {
+        let limits = NetLimits {
+            max_sent_frame_len: 64 << 20,
+            max_received_frame_len: 64 << 20,
             frame_timeout: Duration::from_secs(30),
-            window: 4 << 20,
-            connections: 1024,
+            send_window_bytes: 4 << 20,
+            max_connections: 1024,
         };
-        Builder {
+        MachineBuilder {
             name: name.to_string(),
             data_dir: None,
             limits,
-            bounds: Vec::new(),
+            listener_limits: Vec::new(),
             event_listener: None,
             fsync_delay: Duration::ZERO,
         }
@@ -152,13 +152,19 @@ impl Machine {
 
     /// Requests a graceful shutdown, which completes `Host::stopping`.
     pub fn stop(&self) {
-        self.backend.stop.send_replace(true);
+        self.backend.stop_requested.send_replace(true);
     }
 
     /// The number of successful fsyncs: one per `sync`, and one per directory that `sync_dir` has
     /// fsynced.
+    pub fn fsync_count(&self) -> u64 {
+        self.backend.files.as_ref().map_or(0, DiskBackend::fsync_count)
+    }
+
+    /// The released name of [`Self::fsync_count`].
+    #[doc(hidden)]
     pub fn syncs(&self) -> u64 {
-        self.backend.files.as_ref().map_or(0, Files::syncs)
+        self.fsync_count()
     }
 
     /// Returns whether this machine has a listener on `addr`.
@@ -168,17 +174,23 @@ impl Machine {
 
     /// Returns the task panics so far, each formatted as `task: message`.
     pub fn panics(&self) -> Vec<String> {
-        self.backend.threads.panics()
+        self.backend.threads.panic_messages()
     }
 
     /// Blocks until all messages accepted by `send` have been passed to the operating system, or
     /// until `within` elapses. Call it before the process exits, so that the last responses are not
     /// lost. Do not call it from a task.
-    pub fn settle(&self, within: Duration) {
+    pub fn flush_sends(&self, within: Duration) {
         let deadline = Instant::now() + within;
         while self.backend.sockets.has_unsent_frames() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(2));
         }
+    }
+
+    /// The released name of [`Self::flush_sends`].
+    #[doc(hidden)]
+    pub fn settle(&self, within: Duration) {
+        self.flush_sends(within)
     }
 
     /// Ends this boot. Drops all tasks, closes all connections, and waits a limited time for file
@@ -192,15 +204,16 @@ impl Machine {
         let Some(runtime) = self.runtime.take() else { return };
         // Taking the write lock also waits for polls in progress. A timer must not be polled after
         // its runtime has shut down.
-        *self.backend.ended.write().unwrap_or_else(PoisonError::into_inner) = true;
-        self.backend.files.iter().for_each(Files::stop_jobs);
-        let slots = std::mem::take(&mut locked(&self.backend.tickets).slots);
-        let (blocked, others): (HashMap<Ticket, Slot>, HashMap<Ticket, Slot>) =
-            slots.into_iter().partition(|(_, slot)| matches!(slot.status, OpStatus::Blocked));
+        *self.backend.boot_ended.write().unwrap_or_else(PoisonError::into_inner) = true;
+        self.backend.files.iter().for_each(DiskBackend::stop_jobs);
+        let slots = std::mem::take(&mut lock_ignoring_poison(&self.backend.tickets).slots);
+        let (blocked, others): (HashMap<Ticket, TicketSlot>, HashMap<Ticket, TicketSlot>) = slots
+            .into_iter()
+            .partition(|(_, slot)| matches!(slot.status, OpStatus::BlockingThread));
         // A parked thread cannot drop its tasks. Wake it, so that it polls again and sees that the
         // boot has ended.
         let parked: Vec<Waker> = blocked.values().filter_map(|slot| slot.waker.clone()).collect();
-        locked(&self.backend.tickets).slots.extend(blocked);
+        lock_ignoring_poison(&self.backend.tickets).slots.extend(blocked);
         parked.into_iter().for_each(Waker::wake);
         let wakers: Vec<Waker> = others.into_values().filter_map(|slot| slot.waker).collect();
         self.backend.threads.shutdown(timeout);
@@ -209,7 +222,7 @@ impl Machine {
             Some(timeout) => runtime.shutdown_timeout(timeout),
             None => runtime.shutdown_background(),
         }
-        self.backend.files.iter().for_each(Files::unlock);
+        self.backend.files.iter().for_each(DiskBackend::release_locks);
         // Wake outside callers that are waiting for this boot's operations, so that they get an
         // error.
         wakers.into_iter().for_each(Waker::wake);
@@ -223,37 +236,37 @@ impl Drop for Machine {
 }
 
 #[derive(Default)]
-struct Tickets {
-    next: Ticket,
-    slots: HashMap<Ticket, Slot>,
+struct TicketTable {
+    last_ticket: Ticket,
+    slots: HashMap<Ticket, TicketSlot>,
 }
 
-struct Slot {
+struct TicketSlot {
     status: OpStatus,
     waker: Option<Waker>,
 }
 
 struct RealBackend {
     name: String,
-    clocks: Clocks,
-    ended: RwLock<bool>,
-    tickets: Mutex<Tickets>,
-    reservations: Mutex<Reservations>,
+    clocks: BootClocks,
+    boot_ended: RwLock<bool>,
+    tickets: Mutex<TicketTable>,
+    reservations: Mutex<MemoryReservations>,
     threads: ExecutorThreads,
-    files: Option<Files>,
-    sockets: Arc<Sockets>,
+    files: Option<DiskBackend>,
+    sockets: Arc<NetBackend>,
     /// The last timeline event that was logged, and when.
     last_logged: Mutex<Option<(String, Instant)>>,
     event_listener: Option<fn(&dyn Event)>,
-    stop: watch::Sender<bool>,
-    io: Handle,
+    stop_requested: watch::Sender<bool>,
+    io_runtime: Handle,
 }
 
 impl RealBackend {
     /// Returns whether to log a timeline event. Suppresses a line that repeats the previous one
     /// within `LOG_REPEAT_INTERVAL`.
     fn should_log(&self, line: &str) -> bool {
-        let mut last_logged = locked(&self.last_logged);
+        let mut last_logged = lock_ignoring_poison(&self.last_logged);
         let now = Instant::now();
         let repeats =
             |(last, at): &(String, Instant)| last == line && now - *at < LOG_REPEAT_INTERVAL;
@@ -264,36 +277,36 @@ impl RealBackend {
         is_new
     }
 
-    fn ended(&self) -> RwLockReadGuard<'_, bool> {
-        self.ended.read().unwrap_or_else(PoisonError::into_inner)
+    fn read_boot_ended(&self) -> RwLockReadGuard<'_, bool> {
+        self.boot_ended.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn issue_ticket(&self, status: OpStatus) -> Ticket {
-        let mut tickets = locked(&self.tickets);
-        tickets.next += 1;
-        let ticket = tickets.next;
-        tickets.slots.insert(ticket, Slot { status, waker: None });
+        let mut tickets = lock_ignoring_poison(&self.tickets);
+        tickets.last_ticket += 1;
+        let ticket = tickets.last_ticket;
+        tickets.slots.insert(ticket, TicketSlot { status, waker: None });
         ticket
     }
 
-    fn start(&self, op: Op) -> OpStatus {
+    fn start_op(&self, op: Op) -> OpStatus {
         match op {
-            Op::Sleep { until } => OpStatus::Running(Box::pin(sleep(self.clocks, until))),
+            Op::Sleep { until } => OpStatus::Running(Box::pin(sleep_until(self.clocks, until))),
             Op::Stopping => {
-                let mut stop = self.stop.subscribe();
+                let mut stop = self.stop_requested.subscribe();
                 OpStatus::Running(Box::pin(async move {
                     stop.wait_for(|requested| *requested).await.map_err(|_| boot_ended_error())?;
-                    Ok(Done::Unit)
+                    Ok(OpOutput::Unit)
                 }))
             }
             // On a real machine the job itself takes the time, and there is no garbage collector.
-            Op::Hold { .. } | Op::Collect => OpStatus::Ready(Ok(Done::Unit)),
-            Op::Block { .. } => OpStatus::Blocked,
-            Op::Join { task } => self.threads.join(task),
-            Op::Listen { .. } | Op::Accept { .. } | Op::Dial { .. } => self.sockets.start(op),
-            Op::Send { .. } | Op::Recv { .. } => self.sockets.start(op),
+            Op::Hold { .. } | Op::Collect => OpStatus::Ready(Ok(OpOutput::Unit)),
+            Op::Block { .. } => OpStatus::BlockingThread,
+            Op::Join { task } => self.threads.join_task(task),
+            Op::Listen { .. } | Op::Accept { .. } | Op::Dial { .. } => self.sockets.start_op(op),
+            Op::Send { .. } | Op::Recv { .. } => self.sockets.start_op(op),
             file_op => match &self.files {
-                Some(files) => files.start(file_op),
+                Some(files) => files.start_op(file_op),
                 None => {
                     let text = "this host has no disk";
                     OpStatus::Ready(Err(io::Error::new(io::ErrorKind::Unsupported, text)))
@@ -309,12 +322,12 @@ impl Backend for RealBackend {
     }
 
     fn submit(&self, op: Op) -> Ticket {
-        let ended = self.ended();
+        let ended = self.read_boot_ended();
         let status = if *ended && !matches!(op, Op::Block { .. }) {
             OpStatus::Ready(Err(boot_ended_error()))
         } else {
-            let _io = self.io.enter();
-            self.start(op)
+            let _io = self.io_runtime.enter();
+            self.start_op(op)
         };
         self.issue_ticket(status)
     }
@@ -326,14 +339,14 @@ impl Backend for RealBackend {
         }
     }
 
-    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
-        let ended = self.ended();
+    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
+        let ended = self.read_boot_ended();
         // Remove the slot while polling it, so that other tickets do not wait for the lock.
-        let slot = locked(&self.tickets).slots.remove(&ticket);
+        let slot = lock_ignoring_poison(&self.tickets).slots.remove(&ticket);
         if *ended {
             // This boot's tasks are about to be dropped. Keep them pending until then, because a
             // task that continued might never yield its thread. Only a parked task needs the error.
-            let parks = slot.is_some_and(|slot| matches!(slot.status, OpStatus::Blocked));
+            let parks = slot.is_some_and(|slot| matches!(slot.status, OpStatus::BlockingThread));
             if self.threads.is_worker_thread() && !parks {
                 return Poll::Pending;
             }
@@ -343,27 +356,32 @@ impl Backend for RealBackend {
         let mut running = match slot.status {
             OpStatus::Ready(outcome) => return Poll::Ready(outcome),
             OpStatus::Running(running) => running,
-            OpStatus::Blocked => {
-                let slot = Slot { status: OpStatus::Blocked, waker: Some(cx.waker().clone()) };
-                locked(&self.tickets).slots.insert(ticket, slot);
+            OpStatus::BlockingThread => {
+                let slot = TicketSlot {
+                    status: OpStatus::BlockingThread,
+                    waker: Some(cx.waker().clone()),
+                };
+                lock_ignoring_poison(&self.tickets).slots.insert(ticket, slot);
                 return Poll::Pending;
             }
         };
         // Sockets and timers belong to the I/O runtime, whichever thread polls them.
-        let _io = self.io.enter();
+        let _io = self.io_runtime.enter();
         match running.as_mut().poll(cx) {
             Poll::Ready(outcome) => Poll::Ready(outcome),
             Poll::Pending => {
-                let slot =
-                    Slot { status: OpStatus::Running(running), waker: Some(cx.waker().clone()) };
-                locked(&self.tickets).slots.insert(ticket, slot);
+                let slot = TicketSlot {
+                    status: OpStatus::Running(running),
+                    waker: Some(cx.waker().clone()),
+                };
+                lock_ignoring_poison(&self.tickets).slots.insert(ticket, slot);
                 Poll::Pending
             }
         }
     }
 
     fn forget(&self, ticket: Ticket) {
-        let slot = locked(&self.tickets).slots.remove(&ticket);
+        let slot = lock_ignoring_poison(&self.tickets).slots.remove(&ticket);
         // Drop the slot outside the lock, because dropping a future may wake other tasks.
         drop(slot);
     }
@@ -373,7 +391,7 @@ impl Backend for RealBackend {
     }
 
     fn awake(&self) -> Mono {
-        self.clocks.awake()
+        self.clocks.awake_time()
     }
 
     fn wall(&self) -> Wall {
@@ -382,7 +400,7 @@ impl Backend for RealBackend {
     }
 
     fn thread(&self, name: &'static str) -> ThreadId {
-        self.threads.get_or_spawn(name)
+        self.threads.get_or_spawn_thread(name)
     }
 
     fn parks(&self) -> bool {
@@ -390,30 +408,30 @@ impl Backend for RealBackend {
     }
 
     fn spawn(&self, thread: ThreadId, what: &'static str, task: BoxFuture) -> TaskId {
-        self.threads.spawn(thread, what, task)
+        self.threads.spawn_task(thread, what, task)
     }
 
     fn cancel(&self, task: TaskId) {
-        self.threads.cancel(task);
+        self.threads.cancel_task(task);
     }
 
-    fn try_send(&self, conn: ConnId, _: Class, frame: Chunks) -> Result<(), TrySendError> {
-        if *self.ended() {
+    fn try_send(&self, conn: ConnId, _: IoClass, frame: Chunks) -> Result<(), TrySendError> {
+        if *self.read_boot_ended() {
             return Err(TrySendError::Closed);
         }
         self.sockets.try_send(conn, frame)
     }
 
-    fn close(&self, conn: ConnId, how: Close) {
-        self.sockets.close(conn, how);
+    fn close(&self, conn: ConnId, how: CloseMode) {
+        self.sockets.close_conn(conn, how);
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
-        self.sockets.give_up_after(conn, silence);
+        self.sockets.set_tcp_user_timeout(conn, silence);
     }
 
     fn close_file(&self, file: FileId) {
-        self.files.iter().for_each(|files| files.close(file));
+        self.files.iter().for_each(|files| files.close_file(file));
     }
 
     fn close_listener(&self, listener: ListenerId) {
@@ -422,18 +440,18 @@ impl Backend for RealBackend {
 
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32] {
         // `RandomState` is seeded by the operating system, differently in each process.
-        static ENTROPY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-        let part = |i: u8| ENTROPY.hash_one((&self.name, stream, key, i)).to_le_bytes();
+        static OS_SEEDED_HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        let part = |i: u8| OS_SEEDED_HASHER.hash_one((&self.name, stream, key, i)).to_le_bytes();
         let mut out = [0; 32];
         out.chunks_mut(8).zip(0..).for_each(|(to, i)| to.copy_from_slice(&part(i)));
         out
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        if *self.ended() {
+        if *self.read_boot_ended() {
             return Err(boot_ended_error());
         }
-        locked(&self.reservations).handle(op)
+        lock_ignoring_poison(&self.reservations).handle_op(op)
     }
 
     fn emit(&self, event: &dyn Event) {
@@ -448,16 +466,16 @@ impl Backend for RealBackend {
             _ if event.warns() => {
                 warn!(target: "wavetank", host, source, word, "{}", event.text());
             }
-            Weight::Story if enabled!(target: "wavetank", Level::INFO) => {
+            EventWeight::Story if enabled!(target: "wavetank", Level::INFO) => {
                 let text = event.text();
                 if self.should_log(&text) {
                     info!(target: "wavetank", host, source, word, "{text}");
                 }
             }
-            Weight::Detail if enabled!(target: "wavetank", Level::DEBUG) => {
+            EventWeight::Detail if enabled!(target: "wavetank", Level::DEBUG) => {
                 debug!(target: "wavetank", host, source, word, "{}", event.text());
             }
-            Weight::Fine if enabled!(target: "wavetank", Level::TRACE) => {
+            EventWeight::Fine if enabled!(target: "wavetank", Level::TRACE) => {
                 trace!(target: "wavetank", host, source, word, "{}", event.text());
             }
             _ => {}
@@ -471,11 +489,11 @@ impl Backend for RealBackend {
 
 /// Sleeps until `until`, in steps of at most a day, because a deadline may be centuries away.
 /// Checks the clock after each step, so it never returns early.
-async fn sleep(clocks: Clocks, until: Mono) -> io::Result<Done> {
+async fn sleep_until(clocks: BootClocks, until: Mono) -> io::Result<OpOutput> {
     loop {
         let now = clocks.now();
         if now >= until {
-            return Ok(Done::Unit);
+            return Ok(OpOutput::Unit);
         }
         let remaining = until.since(now).min(Duration::from_secs(86_400));
         tokio_real::time::sleep(remaining).await;
@@ -488,6 +506,12 @@ fn boot_ended_error() -> io::Error {
 
 /// Locks `mutex`, ignoring poisoning. No critical section in this backend leaves its data partly
 /// updated.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ListenerLimits as Bounds;
+#[doc(hidden)]
+pub use self::MachineBuilder as Builder;

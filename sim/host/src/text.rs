@@ -16,7 +16,7 @@ use crate::problem::Problem;
 pub const FILE_MAX: usize = 1 << 20;
 
 /// The number of bytes of UTF-16 that are decoded at a time. Must be even.
-const CHUNK_LEN: u64 = 64 << 10;
+const UTF16_CHUNK_BYTES: u64 = 64 << 10;
 
 /// The reason why a text file could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,11 +29,11 @@ pub enum ReadError {
 
 /// Returns whether `word` has the extension `.toml`, ignoring case.
 pub fn is_toml(word: &str) -> bool {
-    stem(word).is_some()
+    strip_toml_extension(word).is_some()
 }
 
 /// Returns `name` without its `.toml` extension, or `None` if it does not have that extension.
-pub fn stem(name: &str) -> Option<&str> {
+pub fn strip_toml_extension(name: &str) -> Option<&str> {
     let (stem, extension) = name.rsplit_once('.')?;
     extension.eq_ignore_ascii_case("toml").then_some(stem)
 }
@@ -53,7 +53,8 @@ pub fn read(path: &Path) -> Result<String, ReadError> {
     let file = File::open(path).map_err(io_error)?;
     let mut bytes = Vec::new();
     // Reading one byte past the limit is enough to detect an oversized file.
-    let mut limited = decoded(BufReader::new(file)).map_err(io_error)?.take(FILE_MAX as u64 + 1);
+    let mut limited =
+        utf8_reader(BufReader::new(file)).map_err(io_error)?.take(FILE_MAX as u64 + 1);
     limited.read_to_end(&mut bytes).map_err(io_error)?;
     if bytes.len() > FILE_MAX {
         return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
@@ -86,23 +87,23 @@ fn validate_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
 /// Converts byte offsets to `file:line:column`. Every value needs a location, so line starts are
 /// computed only once.
 pub(crate) struct LineIndex<'a> {
-    file: &'a str,
+    file_name: &'a str,
     text: &'a str,
     /// The byte offset at which each line starts.
-    lines: Vec<usize>,
+    line_starts: Vec<usize>,
 }
 
 impl<'a> LineIndex<'a> {
-    pub(crate) fn new(file: &'a str, text: &'a str) -> LineIndex<'a> {
+    pub(crate) fn new(file_name: &'a str, text: &'a str) -> LineIndex<'a> {
         let lines = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1));
-        LineIndex { file, text, lines: lines.collect() }
+        LineIndex { file_name, text, line_starts: lines.collect() }
     }
 
-    pub(crate) fn locate(&self, at: usize) -> String {
+    pub(crate) fn format_location(&self, at: usize) -> String {
         let at = self.text.floor_char_boundary(at);
-        let line = self.lines.partition_point(|begin| *begin <= at);
-        let column = self.text[self.lines[line - 1]..at].chars().count() + 1;
-        format!("{}:{line}:{column}", self.file)
+        let line = self.line_starts.partition_point(|begin| *begin <= at);
+        let column = self.text[self.line_starts[line - 1]..at].chars().count() + 1;
+        format!("{}:{line}:{column}", self.file_name)
     }
 }
 
@@ -110,7 +111,7 @@ impl<'a> LineIndex<'a> {
 ///
 /// # Errors
 /// Any error from the underlying reader.
-pub fn decoded<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+pub fn utf8_reader<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut head = Vec::new();
     from.by_ref().take(3).read_to_end(&mut head)?;
     let (bom_len, big_endian) = match head[..] {
@@ -122,21 +123,23 @@ pub fn decoded<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 
     let from = Cursor::new(head.split_off(bom_len)).chain(from);
     Ok(match big_endian {
         None => Box::new(from),
-        Some(big_endian) => {
-            Box::new(BufReader::new(Utf16 { from, big_endian, text: Cursor::default() }))
-        }
+        Some(big_endian) => Box::new(BufReader::new(Utf16Reader {
+            source: from,
+            big_endian,
+            decoded_chunk: Cursor::default(),
+        })),
     })
 }
 
 /// A reader that transcodes UTF-16 to UTF-8.
-struct Utf16<R> {
-    from: R,
+struct Utf16Reader<R> {
+    source: R,
     big_endian: bool,
     /// The most recently decoded chunk.
-    text: Cursor<Vec<u8>>,
+    decoded_chunk: Cursor<Vec<u8>>,
 }
 
-impl<R: Read> Utf16<R> {
+impl<R: Read> Utf16Reader<R> {
     fn decode_chunk(&mut self) -> io::Result<Vec<u8>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
         let unit = |pair: &[u8]| match self.big_endian {
@@ -144,10 +147,10 @@ impl<R: Read> Utf16<R> {
             false => u16::from_le_bytes([pair[0], pair[1]]),
         };
         let mut bytes = Vec::new();
-        self.from.by_ref().take(CHUNK_LEN).read_to_end(&mut bytes)?;
+        self.source.by_ref().take(UTF16_CHUNK_BYTES).read_to_end(&mut bytes)?;
         // Do not split a surrogate pair.
         if bytes.chunks_exact(2).next_back().is_some_and(|last| unit(last) & 0xfc00 == 0xd800) {
-            self.from.by_ref().take(2).read_to_end(&mut bytes)?;
+            self.source.by_ref().take(2).read_to_end(&mut bytes)?;
         }
         if bytes.len() % 2 == 1 {
             return Err(invalid(
@@ -160,17 +163,17 @@ impl<R: Read> Utf16<R> {
     }
 }
 
-impl<R: Read> Read for Utf16<R> {
+impl<R: Read> Read for Utf16Reader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.text.position() == self.text.get_ref().len() as u64 {
-            self.text = Cursor::new(self.decode_chunk()?);
+        if self.decoded_chunk.position() == self.decoded_chunk.get_ref().len() as u64 {
+            self.decoded_chunk = Cursor::new(self.decode_chunk()?);
         }
-        self.text.read(out)
+        self.decoded_chunk.read(out)
     }
 }
 
 /// Quotes `word` for use as a shell argument, if it needs quoting.
-pub fn quoted(word: &str) -> String {
+pub fn shell_quote(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,%+@".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         return word.to_string();
@@ -181,6 +184,12 @@ pub fn quoted(word: &str) -> String {
 // Released names.
 #[doc(hidden)]
 pub use self::ReadError as Unread;
+#[doc(hidden)]
+pub use self::shell_quote as quoted;
+#[doc(hidden)]
+pub use self::strip_toml_extension as stem;
+#[doc(hidden)]
+pub use self::utf8_reader as decoded;
 
 #[cfg(test)]
 mod tests {
@@ -189,7 +198,7 @@ mod tests {
     use super::*;
 
     /// Returns `text` in each supported encoding, as (encoding name, bytes).
-    fn encodings(text: &str) -> Vec<(&'static str, Vec<u8>)> {
+    fn in_all_encodings(text: &str) -> Vec<(&'static str, Vec<u8>)> {
         let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
         };
@@ -205,8 +214,8 @@ mod tests {
 
     fn read_via_temp_file(bytes: &[u8]) -> Result<String, ReadError> {
         use std::sync::atomic::{AtomicU64, Ordering};
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let n = NEXT.fetch_add(1, Ordering::Relaxed);
+        static NEXT_TEMP_FILE_ID: AtomicU64 = AtomicU64::new(0);
+        let n = NEXT_TEMP_FILE_ID.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("wavetank-text-{}-{n}", std::process::id()));
         std::fs::write(&path, bytes).unwrap();
         let read = read(&path);
@@ -214,7 +223,7 @@ mod tests {
         read
     }
 
-    fn error_message(bytes: &[u8]) -> String {
+    fn read_error_message(bytes: &[u8]) -> String {
         match read_via_temp_file(bytes) {
             Err(ReadError::Data(why)) => why.to_string(),
             other => panic!("{other:?}"),
@@ -224,14 +233,18 @@ mod tests {
     #[test]
     fn invalid_text_is_rejected_with_location_and_cause() {
         assert!(
-            error_message(b"a = 1\nb = \"\xe9\"\n").contains(":2:6: not UTF-8 after byte 11; save")
+            read_error_message(b"a = 1\nb = \"\xe9\"\n")
+                .contains(":2:6: not UTF-8 after byte 11; save")
         );
-        assert!(error_message(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
+        assert!(read_error_message(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
         assert!(
-            error_message(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle")
+            read_error_message(b"\xff\xfea")
+                .contains(": invalid UTF-16: the file ends in the middle")
         );
-        assert!(error_message(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
-        assert!(error_message(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes"));
+        assert!(read_error_message(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
+        assert!(
+            read_error_message(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes")
+        );
         assert_eq!(read_via_temp_file(&vec![b'#'; FILE_MAX]).map(|text| text.len()), Ok(FILE_MAX));
         assert!(matches!(read(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if
             why.starts_with("/nowhere/x.toml: ")));
@@ -246,7 +259,7 @@ mod tests {
     proptest! {
         #[test]
         fn all_encodings_decode_to_the_same_text(text in "[^\0\r\u{feff}]{0,40}") {
-            for (encoding, bytes) in encodings(&text) {
+            for (encoding, bytes) in in_all_encodings(&text) {
                 prop_assert_eq!(read_via_temp_file(&bytes), Ok(text.clone()), "{}", encoding);
             }
         }
@@ -254,10 +267,10 @@ mod tests {
         /// A chunk can end anywhere, even inside a surrogate pair.
         #[test]
         fn long_texts_are_decoded_in_chunks(before in 0usize..3, extra in 0usize..9) {
-            let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(CHUNK_LEN as usize / 4 + extra));
-            for (encoding, bytes) in encodings(&text) {
+            let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(UTF16_CHUNK_BYTES as usize / 4 + extra));
+            for (encoding, bytes) in in_all_encodings(&text) {
                 let mut out = String::new();
-                decoded(&bytes[..]).unwrap().read_to_string(&mut out).unwrap();
+                utf8_reader(&bytes[..]).unwrap().read_to_string(&mut out).unwrap();
                 prop_assert!(out == text, "{}", encoding);
             }
         }

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio_real::task::unconstrained;
 
-use crate::backend::{Backend, BorrowedOpFuture, Op, TaskId, ThreadId, request};
+use crate::backend::{Backend, BorrowedOpFuture, Op, TaskId, ThreadId, submit_on_poll};
 
 /// An amount of CPU work of a named kind. In simulation, the profile's costs
 /// (`[cost.snapshot_serialize] base, per_mb`) convert it into time on a thread and a core. A kind
@@ -47,7 +47,7 @@ impl Thread {
     /// Runs `job`, occupying this thread. In simulation it takes the time that the profile gives
     /// for `work`. On a real machine it takes its actual time. Call it from a task on this thread.
     pub async fn run<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
-        let _ = request(&self.backend, Op::Hold { thread: self.id, work }).await;
+        let _ = submit_on_poll(&self.backend, Op::Hold { thread: self.id, work }).await;
         job()
     }
 
@@ -61,7 +61,7 @@ impl Thread {
     /// timeout around this call can interrupt it. Put the timeout inside `work`. In simulation,
     /// dropping the future releases the thread immediately.
     pub async fn block<T>(&self, work: impl Future<Output = T>) -> T {
-        let hold = request(&self.backend, Op::Block { thread: self.id });
+        let hold = submit_on_poll(&self.backend, Op::Block { thread: self.id });
         let mut hold = std::pin::pin!(hold);
         // A parked thread cannot yield to other tasks, so disable tokio's cooperative budget.
         let mut work = std::pin::pin!(unconstrained(work));
@@ -72,7 +72,7 @@ impl Thread {
                 return Poll::Pending;
             }
             if parks {
-                let outcome = park(hold.as_mut(), work.as_mut());
+                let outcome = park_until_complete(hold.as_mut(), work.as_mut());
                 boot_ended = outcome.is_pending();
                 return outcome;
             }
@@ -117,7 +117,7 @@ impl Wake for ThreadWaker {
 
 /// Parks this OS thread until `work` completes. Returns `Pending` only if the boot ends first, to
 /// free the thread so that it can drop the task.
-fn park<T>(
+fn park_until_complete<T>(
     mut hold: Pin<&mut BorrowedOpFuture<'_>>,
     mut work: Pin<&mut impl Future<Output = T>>,
 ) -> Poll<T> {
@@ -147,7 +147,7 @@ pub struct Task {
 impl Task {
     /// Waits until the task has completed, panicked or been cancelled.
     pub async fn join(self) {
-        let _ = request(&self.backend, Op::Join { task: self.id }).await;
+        let _ = submit_on_poll(&self.backend, Op::Join { task: self.id }).await;
     }
 
     /// Cancels the task.

@@ -1,23 +1,23 @@
 //! Parses and formats quantities with units. Durations, sizes and rates without a unit are
 //! rejected. Every value is an integer in the smallest unit (nanoseconds, bytes, parts per
 //! million), because floating-point results differ between maths libraries. Formatting is lossless:
-//! the output of each `show` function parses back to the same value.
+//! the output of each `show_duration` function parses back to the same value.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-const SECONDS: (&str, u64) = ("s", 1_000_000_000);
-const TIMES: [(&str, u64); 7] = [
+const SECOND_UNIT: (&str, u64) = ("s", 1_000_000_000);
+const TIME_UNITS: [(&str, u64); 7] = [
     ("ns", 1),
     ("us", 1_000),
     ("ms", 1_000_000),
-    SECONDS,
+    SECOND_UNIT,
     ("min", 60_000_000_000),
     ("h", 3_600_000_000_000),
     ("d", 86_400_000_000_000),
 ];
-const SIZES: [(&str, u64); 10] = [
+const SIZE_UNITS: [(&str, u64); 10] = [
     ("B", 1),
     ("kB", 1_000),
     ("KB", 1_000),
@@ -45,7 +45,7 @@ pub struct Ratio(pub u32);
 /// An inclusive range of durations, used for random sampling or as a pair of bounds. For a single
 /// duration, `min` equals `max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Span {
+pub struct DurationRange {
     /// The lower bound, inclusive.
     pub min: Duration,
     /// The upper bound, inclusive.
@@ -71,9 +71,15 @@ impl Quantiles {
     }
 
     /// Maps 64 uniformly random bits to a sample, in nanoseconds.
-    pub fn at(&self, random_bits: u64) -> u64 {
+    pub fn sample_ns(&self, random_bits: u64) -> u64 {
         let p = ((random_bits >> 32) * 1_000_000) >> 32;
         self.at_ppm(p)
+    }
+
+    /// The released name of [`Self::sample_ns`].
+    #[doc(hidden)]
+    pub fn at(&self, random_bits: u64) -> u64 {
+        self.sample_ns(random_bits)
     }
 
     /// Applies `change` to every value, in nanoseconds. `change` must preserve their order.
@@ -102,7 +108,7 @@ pub fn nanos(d: Duration) -> u64 {
 }
 
 /// The range that allows any value.
-const ANY: RangeInclusive<u64> = 0..=u64::MAX;
+const UNBOUNDED_RANGE: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// Parses a number with a unit, such as `12.5ms`, exactly into the smallest unit. `allowed` is only
 /// used to suggest a unit if it is missing.
@@ -132,11 +138,11 @@ fn parse_quantity(
         let advice = match likely.find(fits) {
             // Both are common, and the number alone does not tell which was meant.
             Some(("ms", _))
-                if fits(&&SECONDS) && scale_decimal(number, 1).is_none_or(|n| n < 10) =>
+                if fits(&&SECOND_UNIT) && scale_decimal(number, 1).is_none_or(|n| n < 10) =>
             {
                 format!("; write \"{number}s\" or \"{number}ms\"")
             }
-            Some(("ms", _)) if fits(&&SECONDS) => {
+            Some(("ms", _)) if fits(&&SECOND_UNIT) => {
                 format!("; write \"{number}ms\" or \"{number}s\"")
             }
             Some((unit, _)) => format!("; write \"{number}{unit}\""),
@@ -175,7 +181,7 @@ fn scale_decimal(number: &str, scale: u64) -> Option<u64> {
 
 /// Parses a duration such as `1.5ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    parse_quantity(text, &TIMES, "75ms", ANY).map(Duration::from_nanos)
+    parse_quantity(text, &TIME_UNITS, "75ms", UNBOUNDED_RANGE).map(Duration::from_nanos)
 }
 
 /// Parses a point in virtual time, in nanoseconds. Accepts a duration (`1.25s`), or seconds as
@@ -192,21 +198,21 @@ pub fn parse_instant(text: &str) -> Result<u64, String> {
 
 /// Parses a duration. The range is only used to suggest a unit if it is missing, and is not
 /// enforced.
-pub fn parse_duration_for(
+pub fn parse_duration_with_hint(
     text: &str,
     (low, high): (Duration, Duration),
 ) -> Result<Duration, String> {
-    parse_quantity(text, &TIMES, "75ms", nanos(low)..=nanos(high)).map(Duration::from_nanos)
+    parse_quantity(text, &TIME_UNITS, "75ms", nanos(low)..=nanos(high)).map(Duration::from_nanos)
 }
 
 /// Parses a size such as `8MiB` or `1MB`.
 pub fn parse_size(text: &str) -> Result<Size, String> {
-    parse_quantity(text, &SIZES, "8MiB", ANY).map(Size)
+    parse_quantity(text, &SIZE_UNITS, "8MiB", UNBOUNDED_RANGE).map(Size)
 }
 
 /// Parses a size. The range is only used to suggest a unit if it is missing, and is not enforced.
-pub fn parse_size_for(text: &str, (low, high): (Size, Size)) -> Result<Size, String> {
-    parse_quantity(text, &SIZES, "8MiB", low.0..=high.0).map(Size)
+pub fn parse_size_with_hint(text: &str, (low, high): (Size, Size)) -> Result<Size, String> {
+    parse_quantity(text, &SIZE_UNITS, "8MiB", low.0..=high.0).map(Size)
 }
 
 /// Parses a rate such as `1GB/s`.
@@ -214,7 +220,7 @@ pub fn parse_rate(text: &str) -> Result<Rate, String> {
     let Some(size) = text.trim().strip_suffix("/s") else {
         return Err(format!("`{text}` is not a rate; write for example \"1GB/s\""));
     };
-    parse_quantity(size, &SIZES, "1GB/s", ANY).map(Rate)
+    parse_quantity(size, &SIZE_UNITS, "1GB/s", UNBOUNDED_RANGE).map(Rate)
 }
 
 /// Parses a fraction such as `2.5%` or `0.025`.
@@ -234,7 +240,7 @@ pub fn parse_ratio(text: &str) -> Result<Ratio, String> {
 }
 
 /// Parses a range such as `150ms..300ms`, or a single duration.
-pub fn parse_span(text: &str) -> Result<Span, String> {
+pub fn parse_duration_range(text: &str) -> Result<DurationRange, String> {
     let (min, max) = match text.split_once("..") {
         Some((a, b)) => (parse_duration(a)?, parse_duration(b)?),
         None => (parse_duration(text)?, parse_duration(text)?),
@@ -242,11 +248,11 @@ pub fn parse_span(text: &str) -> Result<Span, String> {
     if min > max {
         return Err(format!(
             "`{text}` has its bounds reversed; write \"{}..{}\"",
-            show(max),
-            show(min)
+            show_duration(max),
+            show_duration(min)
         ));
     }
-    Ok(Span { min, max })
+    Ok(DurationRange { min, max })
 }
 
 /// Parses quantiles such as `p0 60us, p50 90us, p99.9 2ms, p100 5ms`, or a uniform distribution
@@ -254,7 +260,7 @@ pub fn parse_span(text: &str) -> Result<Span, String> {
 pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
     let example = "write for example \"p0 60us, p50 90us, p99 400us, p100 2ms\" or \"30ms..40ms\"";
     if text.contains("..") {
-        let Span { min, max } = parse_span(text)?;
+        let DurationRange { min, max } = parse_duration_range(text)?;
         return Ok(Quantiles(Arc::new([(0, nanos(min)), (1_000_000, nanos(max))])));
     }
     let mut points: Vec<(u32, u64)> = Vec::new();
@@ -285,13 +291,13 @@ fn format_exact(n: u64, units: &[(&'static str, u64)]) -> String {
 }
 
 /// Formats a duration in its shortest exact form (`1500us`, `2s`).
-pub fn show(d: Duration) -> String {
-    format_exact(nanos(d), &TIMES[..4])
+pub fn show_duration(d: Duration) -> String {
+    format_exact(nanos(d), &TIME_UNITS[..4])
 }
 
 /// Formats a size in its shortest exact form.
 pub fn show_size(size: Size) -> String {
-    format_exact(size.0, &SIZES)
+    format_exact(size.0, &SIZE_UNITS)
 }
 
 /// Formats a rate exactly.
@@ -308,26 +314,42 @@ pub fn show_ratio(ratio: Ratio) -> String {
 }
 
 /// Formats a range as `min..max`, or as one duration if the bounds are equal.
-pub fn show_span(span: Span) -> String {
+pub fn show_duration_range(span: DurationRange) -> String {
     if span.min == span.max {
-        return show(span.min);
+        return show_duration(span.min);
     }
-    format!("{}..{}", show(span.min), show(span.max))
+    format!("{}..{}", show_duration(span.min), show_duration(span.max))
 }
 
 /// Formats quantiles in the syntax that [`parse_quantiles`] accepts.
 pub fn show_quantiles(q: &Quantiles) -> String {
     let point = |&(ppm, ns): &(u32, u64)| {
         let p = show_ratio(Ratio(ppm));
-        format!("p{} {}", p.trim_end_matches('%'), show(Duration::from_nanos(ns)))
+        format!("p{} {}", p.trim_end_matches('%'), show_duration(Duration::from_nanos(ns)))
     };
     q.0.iter().map(point).collect::<Vec<_>>().join(", ")
 }
 
 /// Formats nanoseconds as milliseconds with three decimal places: `20.301`.
-pub fn millis(ns: u64) -> String {
+pub fn show_millis(ns: u64) -> String {
     format!("{}.{:03}", ns / 1_000_000, ns / 1_000 % 1_000)
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::DurationRange as Span;
+#[doc(hidden)]
+pub use self::parse_duration_range as parse_span;
+#[doc(hidden)]
+pub use self::parse_duration_with_hint as parse_duration_for;
+#[doc(hidden)]
+pub use self::parse_size_with_hint as parse_size_for;
+#[doc(hidden)]
+pub use self::show_duration as show;
+#[doc(hidden)]
+pub use self::show_duration_range as show_span;
+#[doc(hidden)]
+pub use self::show_millis as millis;
 
 #[cfg(test)]
 mod tests {
@@ -341,9 +363,9 @@ mod tests {
         assert!(parse_duration("NaN").is_err());
         assert!(parse_size("1").unwrap_err().contains("write \"1KB\""));
         let page = (Size(4 << 10), Size(1 << 30));
-        assert!(parse_size_for("1", page).unwrap_err().contains("write \"1MB\""));
-        assert!(parse_size_for("0", page).unwrap_err().contains("no unit (units"));
-        assert!(parse_span("300ms..150ms").unwrap_err().contains("150ms..300ms"));
+        assert!(parse_size_with_hint("1", page).unwrap_err().contains("write \"1MB\""));
+        assert!(parse_size_with_hint("0", page).unwrap_err().contains("no unit (units"));
+        assert!(parse_duration_range("300ms..150ms").unwrap_err().contains("150ms..300ms"));
         assert!(parse_duration("99999999999999999999d").is_err());
         let uniform = parse_quantiles("30ms..40ms").unwrap();
         assert_eq!(show_quantiles(&uniform), "p0 30ms, p100 40ms");
@@ -367,7 +389,7 @@ mod tests {
         #[test]
         fn formatted_values_round_trip(ns in any::<u64>(), ppm in 0u32..=1_000_000) {
             let d = Duration::from_nanos(ns);
-            prop_assert_eq!(parse_duration(&show(d)).unwrap(), d);
+            prop_assert_eq!(parse_duration(&show_duration(d)).unwrap(), d);
             prop_assert_eq!(parse_size(&show_size(Size(ns))).unwrap(), Size(ns));
             prop_assert_eq!(parse_rate(&show_rate(Rate(ns))).unwrap(), Rate(ns));
             prop_assert_eq!(parse_ratio(&show_ratio(Ratio(ppm))).unwrap(), Ratio(ppm));
@@ -379,15 +401,15 @@ mod tests {
             let _ = parse_size(&text);
             let _ = parse_rate(&text);
             let _ = parse_ratio(&text);
-            let _ = parse_span(&text);
+            let _ = parse_duration_range(&text);
             let _ = parse_quantiles(&text);
         }
 
         #[test]
         fn samples_increase_with_the_random_bits(a in any::<u64>(), b in any::<u64>()) {
             let q = parse_quantiles("p0 60us, p50 90us, p99 400us, p100 2ms").unwrap();
-            prop_assert!(q.at(a.min(b)) <= q.at(a.max(b)));
-            prop_assert!((60_000..=2_000_000).contains(&q.at(a)));
+            prop_assert!(q.sample_ns(a.min(b)) <= q.sample_ns(a.max(b)));
+            prop_assert!((60_000..=2_000_000).contains(&q.sample_ns(a)));
         }
     }
 }

@@ -13,11 +13,11 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use host::backend::{
-    Backend, BoxFuture, Close, ConnId, Done, FileId, ListenerId, MemoryOp, Op, OpenMode, Style,
-    TaskId, ThreadId, Ticket, TrySendError,
+    Backend, BoxFuture, CloseMode, ConnId, DeliveryMode, FileId, ListenerId, MemoryOp, Op,
+    OpOutput, OpenMode, TaskId, ThreadId, Ticket, TrySendError,
 };
-use host::conformance::{CASES, Case, HOLD, Outcome};
-use host::{Chunks, Class, Event, Mono, Wall};
+use host::conformance::{CASES, CaseResult, ConformanceCase, EXCLUSIVE_WORK_COST};
+use host::{Chunks, Event, IoClass, Mono, Wall};
 
 /// Declares the mutations as variants of `Wrong`, with the cases that must detect each one.
 macro_rules! mutations {
@@ -33,41 +33,41 @@ macro_rules! mutations {
 }
 
 mutations! {
-    AppendSaysZero: append_sync_reopen;
-    AppendLosesItsLastPart: append_sync_reopen;
+    AppendReturnsOffsetZero: append_sync_reopen;
+    AppendKeepsOnlyFirstChunk: append_sync_reopen;
     WriteAtTakesOneExtent: write_at_writes_all_extents;
     ReadPadsTheEnd: read_is_short_at_end_of_file;
     TruncateDoesNothing: truncate_shrinks_and_extends;
-    LenForgetsTheLastByte: concurrent_appends_get_distinct_offsets;
-    ExistingCreates: open_modes;
-    FreshKeeps: open_modes;
+    LenIsOneByteShort: concurrent_appends_get_distinct_offsets;
+    OpenExistingCreates: open_modes;
+    OpenFreshKeepsData: open_modes;
     RenameKeepsTheTarget: rename_replaces_its_target;
     RemoveDoesNothing: removed_file_stays_readable_through_open_handles;
     ListIsReversed: list_is_sorted_and_filtered_by_prefix;
     ListIgnoresThePrefix: list_is_sorted_and_filtered_by_prefix;
-    LocksExcludeNobody: file_lock_is_exclusive;
-    CommonIsEachHostsOwn: lock_in_common_directory_excludes_other_hosts;
-    FramesOvertake: frames_arrive_once_and_in_order;
-    FramesComeTwice: frames_arrive_once_and_in_order;
+    LocksAreNotExclusive: file_lock_is_exclusive;
+    CommonDirIsNotShared: lock_in_common_directory_excludes_other_hosts;
+    FramesAreReordered: frames_arrive_once_and_in_order;
+    FramesAreDuplicated: frames_arrive_once_and_in_order;
     HalfCloseDropsTheLastFrame: half_close_delivers_everything;
     HalfCloseResets: half_close_delivers_everything;
-    AbortIsOrderly: abort_is_seen_as_a_reset;
+    AbortActsAsHalfClose: abort_is_seen_as_a_reset;
     SendNeverWaits: full_window_blocks_senders;
     TrySendIsNeverFull: full_window_blocks_senders;
     RecvDroppedLosesAFrame: dropped_recv_loses_no_frames;
     DialNeverEnds: connect_without_listener_fails_in_time;
-    DialErrsAtRandom: connect_without_listener_fails_in_time;
-    ListenersPileUp: address_has_at_most_one_listener;
-    AcceptFailsOverResets: reset_before_accept_does_not_block_later_connections;
-    LeisureIsSilence: idle_peer_does_not_time_out;
-    SilenceIsNoMatter: partition_is_detected_and_reconnect_works_after_heal,
+    DialReturnsWrongError: connect_without_listener_fails_in_time;
+    DuplicateListenSucceeds: address_has_at_most_one_listener;
+    AcceptAlwaysFails: reset_before_accept_does_not_block_later_connections;
+    IdlePeerIsAborted: idle_peer_does_not_time_out;
+    SilentPeerNeverTimesOut: partition_is_detected_and_reconnect_works_after_heal,
         peer_that_never_reads_times_out;
-    DatagramsAreDamaged: datagrams_are_intact_and_never_block;
-    DatagramsWait: datagrams_are_intact_and_never_block;
+    DatagramsAreCorrupted: datagrams_are_intact_and_never_block;
+    DatagramSendsBlock: datagrams_are_intact_and_never_block;
     SleepsAreEarly: sleeps_are_never_early, within_times_out_on_time;
     SleepsAreLate: sleeps_are_never_early;
     SleepsAreRoundedDown: sleeps_are_never_early;
-    TimersStandStill: timers_use_the_awake_clock;
+    AwakeClockIsFrozen: timers_use_the_awake_clock;
     SleepsEndInReverse: sleeps_end_in_order;
     HoldLetsOthersRun: run_excludes_other_tasks;
     BlockLetsOthersRun: block_excludes_other_tasks, block_continues_after_nested_run;
@@ -75,12 +75,12 @@ mutations! {
     CancelDoesNothing: tasks_can_be_cancelled;
     RngIgnoresTheKey: random_streams_differ;
     RngIgnoresTheStream: random_streams_differ;
-    StoppingIsNeverTold: stop_request_reaches_current_and_later_waiters;
-    StoppingIsToldUnasked: stop_request_reaches_current_and_later_waiters;
-    OldBootsLiveOn: reboot_preserves_only_the_disk, reservations_from_old_boot_have_no_effect;
-    ClaimsDoNotGrow: reservations_are_counted_and_released;
-    ClaimsAreKept: reservations_are_counted_and_released;
-    CollectionsTakeClaims: collection_preserves_reservations;
+    StopIsNeverSignalled: stop_request_reaches_current_and_later_waiters;
+    StopIsSignalledEarly: stop_request_reaches_current_and_later_waiters;
+    RebootIsIgnored: reboot_preserves_only_the_disk, reservations_from_old_boot_have_no_effect;
+    ReservationsDoNotGrow: reservations_are_counted_and_released;
+    ReservationsAreNotFreed: reservations_are_counted_and_released;
+    GcDropsReservations: collection_preserves_reservations;
 }
 
 use Wrong::*;
@@ -102,20 +102,20 @@ enum TrackedOp {
 struct MutatedBackend {
     inner: Arc<dyn Backend>,
     mutation: Wrong,
-    tracked: Mutex<HashMap<Ticket, TrackedOp>>,
+    tracked_ops: Mutex<HashMap<Ticket, TrackedOp>>,
     /// The frame that the wrapper is withholding, per connection.
-    held: Mutex<HashMap<ConnId, (Class, Chunks)>>,
-    datagrams: Mutex<HashSet<ConnId>>,
+    withheld_frames: Mutex<HashMap<ConnId, (IoClass, Chunks)>>,
+    datagram_conns: Mutex<HashSet<ConnId>>,
     /// Results that are ready, but are withheld until the next poll.
-    delayed: Mutex<HashMap<Ticket, io::Result<Done>>>,
-    collected: AtomicBool,
+    delayed_results: Mutex<HashMap<Ticket, io::Result<OpOutput>>>,
+    gc_has_run: AtomicBool,
 }
 
 impl MutatedBackend {
     /// Mutates an operation before the inner backend receives it.
     fn mutate_op(&self, op: Op) -> Op {
         match (self.mutation, op) {
-            (AppendLosesItsLastPart, Op::Append { file, data, class }) => {
+            (AppendKeepsOnlyFirstChunk, Op::Append { file, data, class }) => {
                 let first = data.parts().next().cloned().unwrap_or_default();
                 Op::Append { file, data: first.into(), class }
             }
@@ -124,16 +124,16 @@ impl MutatedBackend {
                 Op::WriteAt { file, extents, class }
             }
             (TruncateDoesNothing, Op::Truncate { file, .. }) => Op::Len { file },
-            (ExistingCreates, Op::Open { path, mode: OpenMode::Existing }) => {
+            (OpenExistingCreates, Op::Open { path, mode: OpenMode::Existing }) => {
                 Op::Open { path, mode: OpenMode::CreateIfMissing }
             }
-            (FreshKeeps, Op::Open { path, mode: OpenMode::Fresh }) => {
+            (OpenFreshKeepsData, Op::Open { path, mode: OpenMode::Fresh }) => {
                 Op::Open { path, mode: OpenMode::CreateIfMissing }
             }
-            (LocksExcludeNobody, Op::Open { path, mode: OpenMode::Locked }) => {
+            (LocksAreNotExclusive, Op::Open { path, mode: OpenMode::Locked }) => {
                 Op::Open { path, mode: OpenMode::CreateIfMissing }
             }
-            (CommonIsEachHostsOwn, Op::Open { path, mode }) => {
+            (CommonDirIsNotShared, Op::Open { path, mode }) => {
                 Op::Open { path: path.replace("common/", "mine/"), mode }
             }
             (RenameKeepsTheTarget, Op::Rename { from, .. }) => Op::Remove { path: from },
@@ -141,10 +141,10 @@ impl MutatedBackend {
             (ListIgnoresThePrefix, Op::List { .. }) => Op::List { prefix: String::new() },
             (DialNeverEnds, Op::Dial { .. }) => Op::Sleep { until: Mono::NEVER },
             (SendNeverWaits, Op::Dial { addr, within, .. }) => {
-                Op::Dial { addr, within, style: Style::Datagram }
+                Op::Dial { addr, within, style: DeliveryMode::Datagram }
             }
-            (DatagramsWait, Op::Dial { addr, within, .. }) => {
-                Op::Dial { addr, within, style: Style::Stream }
+            (DatagramSendsBlock, Op::Dial { addr, within, .. }) => {
+                Op::Dial { addr, within, style: DeliveryMode::Stream }
             }
             (SleepsAreEarly, Op::Sleep { until }) => {
                 let now = self.inner.now();
@@ -163,18 +163,20 @@ impl MutatedBackend {
                 let mirror = Duration::from_millis(200);
                 Op::Sleep { until: now + mirror.saturating_sub(until.since(now)) }
             }
-            (HoldLetsOthersRun, Op::Hold { .. }) => Op::Sleep { until: self.inner.now() + HOLD },
-            (JoinIsEarly, Op::Join { .. }) | (StoppingIsToldUnasked, Op::Stopping) => Op::Space,
-            (StoppingIsNeverTold, Op::Stopping) => Op::Sleep { until: Mono::NEVER },
+            (HoldLetsOthersRun, Op::Hold { .. }) => {
+                Op::Sleep { until: self.inner.now() + EXCLUSIVE_WORK_COST }
+            }
+            (JoinIsEarly, Op::Join { .. }) | (StopIsSignalledEarly, Op::Stopping) => Op::Space,
+            (StopIsNeverSignalled, Op::Stopping) => Op::Sleep { until: Mono::NEVER },
             (_, Op::Send { conn, class, frame }) => self.mutate_send(conn, class, frame),
             (_, op) => op,
         }
     }
 
-    fn mutate_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Op {
-        let mut held = self.held.lock().unwrap();
+    fn mutate_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Op {
+        let mut held = self.withheld_frames.lock().unwrap();
         match self.mutation {
-            FramesOvertake => match held.remove(&conn) {
+            FramesAreReordered => match held.remove(&conn) {
                 Some((class_before, before)) => {
                     let _ = self.inner.try_send(conn, class, frame);
                     Op::Send { conn, class: class_before, frame: before }
@@ -188,11 +190,11 @@ impl MutatedBackend {
                 Some((class, frame)) => Op::Send { conn, class, frame },
                 None => Op::Space,
             },
-            FramesComeTwice => {
+            FramesAreDuplicated => {
                 let _ = self.inner.try_send(conn, class, frame.clone());
                 Op::Send { conn, class, frame }
             }
-            DatagramsAreDamaged if self.datagrams.lock().unwrap().contains(&conn) => {
+            DatagramsAreCorrupted if self.datagram_conns.lock().unwrap().contains(&conn) => {
                 let mut bytes = frame.to_bytes().to_vec();
                 if let Some(last) = bytes.last_mut() {
                     *last ^= 1;
@@ -204,41 +206,49 @@ impl MutatedBackend {
     }
 
     /// Returns the kind of `op` if the current mutation alters its result.
-    fn classify(&self, op: &Op) -> Option<TrackedOp> {
+    fn op_to_track(&self, op: &Op) -> Option<TrackedOp> {
         Some(match (self.mutation, op) {
-            (AppendSaysZero, Op::Append { .. }) => TrackedOp::Append,
+            (AppendReturnsOffsetZero, Op::Append { .. }) => TrackedOp::Append,
             (ReadPadsTheEnd, Op::ReadAt { len, .. }) => TrackedOp::Read((*len).min(200)),
-            (LenForgetsTheLastByte, Op::Len { .. }) => TrackedOp::Len,
+            (LenIsOneByteShort, Op::Len { .. }) => TrackedOp::Len,
             (ListIsReversed, Op::List { .. }) => TrackedOp::List,
-            (DatagramsAreDamaged, Op::Dial { style: Style::Datagram, .. }) => TrackedOp::Dial,
-            (DialErrsAtRandom, Op::Dial { .. }) => TrackedOp::Dial,
-            (ListenersPileUp, Op::Listen { .. }) => TrackedOp::Listen,
-            (AcceptFailsOverResets, Op::Accept { .. }) => TrackedOp::Accept,
+            (DatagramsAreCorrupted, Op::Dial { style: DeliveryMode::Datagram, .. }) => {
+                TrackedOp::Dial
+            }
+            (DialReturnsWrongError, Op::Dial { .. }) => TrackedOp::Dial,
+            (DuplicateListenSucceeds, Op::Listen { .. }) => TrackedOp::Listen,
+            (AcceptAlwaysFails, Op::Accept { .. }) => TrackedOp::Accept,
             (RecvDroppedLosesAFrame, Op::Recv { .. }) => TrackedOp::Recv,
             _ => return None,
         })
     }
 
     /// Mutates the inner backend's result.
-    fn mutate_result(&self, tracked: &TrackedOp, outcome: io::Result<Done>) -> io::Result<Done> {
+    fn mutate_result(
+        &self,
+        tracked: &TrackedOp,
+        outcome: io::Result<OpOutput>,
+    ) -> io::Result<OpOutput> {
         match (tracked, outcome) {
-            (TrackedOp::Append, Ok(_)) => Ok(Done::Number(0)),
-            (TrackedOp::Read(len), Ok(Done::Data(data))) => {
+            (TrackedOp::Append, Ok(_)) => Ok(OpOutput::Number(0)),
+            (TrackedOp::Read(len), Ok(OpOutput::Data(data))) => {
                 let mut bytes = data.to_bytes().to_vec();
                 bytes.resize(bytes.len().max(*len as usize), 0);
-                Ok(Done::Data(bytes.into()))
+                Ok(OpOutput::Data(bytes.into()))
             }
-            (TrackedOp::Len, Ok(Done::Number(len))) => Ok(Done::Number(len.saturating_sub(1))),
-            (TrackedOp::List, Ok(Done::Names(mut names))) => {
+            (TrackedOp::Len, Ok(OpOutput::Number(len))) => {
+                Ok(OpOutput::Number(len.saturating_sub(1)))
+            }
+            (TrackedOp::List, Ok(OpOutput::Names(mut names))) => {
                 names.reverse();
-                Ok(Done::Names(names))
+                Ok(OpOutput::Names(names))
             }
-            (TrackedOp::Dial, Ok(Done::Conn(conn, peer))) => {
-                self.datagrams.lock().unwrap().insert(conn);
-                Ok(Done::Conn(conn, peer))
+            (TrackedOp::Dial, Ok(OpOutput::Conn(conn, peer))) => {
+                self.datagram_conns.lock().unwrap().insert(conn);
+                Ok(OpOutput::Conn(conn, peer))
             }
             (TrackedOp::Dial, Err(_)) => Err(io::ErrorKind::OutOfMemory.into()),
-            (TrackedOp::Listen, Err(_)) => Ok(Done::Number(u64::MAX)),
+            (TrackedOp::Listen, Err(_)) => Ok(OpOutput::Number(u64::MAX)),
             (TrackedOp::Accept, Ok(_)) => Err(io::ErrorKind::NotConnected.into()),
             (_, outcome) => outcome,
         }
@@ -268,26 +278,26 @@ impl Backend for MutatedBackend {
     }
 
     fn submit(&self, op: Op) -> Ticket {
-        let tracked = self.classify(&op);
-        self.collected.fetch_or(matches!(op, Op::Collect), Ordering::SeqCst);
+        let tracked = self.op_to_track(&op);
+        self.gc_has_run.fetch_or(matches!(op, Op::Collect), Ordering::SeqCst);
         let ticket = self.inner.submit(self.mutate_op(op));
         if let Some(tracked) = tracked {
-            self.tracked.lock().unwrap().insert(ticket, tracked);
+            self.tracked_ops.lock().unwrap().insert(ticket, tracked);
         }
         ticket
     }
 
-    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
-        if let Some(outcome) = self.delayed.lock().unwrap().remove(&ticket) {
+    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
+        if let Some(outcome) = self.delayed_results.lock().unwrap().remove(&ticket) {
             return Poll::Ready(outcome);
         }
         let Poll::Ready(outcome) = self.inner.poll(ticket, cx) else { return Poll::Pending };
-        let tracked = self.tracked.lock().unwrap().remove(&ticket);
+        let tracked = self.tracked_ops.lock().unwrap().remove(&ticket);
         Poll::Ready(match tracked {
             Some(TrackedOp::Recv) => {
                 // Withhold the received frame until the next poll, so that a dropped `recv` loses
                 // it.
-                self.delayed.lock().unwrap().insert(ticket, outcome);
+                self.delayed_results.lock().unwrap().insert(ticket, outcome);
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -297,13 +307,13 @@ impl Backend for MutatedBackend {
     }
 
     fn forget(&self, ticket: Ticket) {
-        self.tracked.lock().unwrap().remove(&ticket);
-        self.delayed.lock().unwrap().remove(&ticket);
+        self.tracked_ops.lock().unwrap().remove(&ticket);
+        self.delayed_results.lock().unwrap().remove(&ticket);
         self.inner.forget(ticket);
     }
 
     fn awake(&self) -> Mono {
-        if self.mutation == TimersStandStill { Mono(0) } else { self.inner.awake() }
+        if self.mutation == AwakeClockIsFrozen { Mono(0) } else { self.inner.awake() }
     }
 
     fn parks(&self) -> bool {
@@ -316,17 +326,17 @@ impl Backend for MutatedBackend {
         }
     }
 
-    fn try_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Result<(), TrySendError> {
+    fn try_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Result<(), TrySendError> {
         match self.inner.try_send(conn, class, frame) {
             Err(TrySendError::Full) if self.mutation == TrySendIsNeverFull => Ok(()),
             outcome => outcome,
         }
     }
 
-    fn close(&self, conn: ConnId, how: Close) {
+    fn close(&self, conn: ConnId, how: CloseMode) {
         let how = match (self.mutation, how) {
-            (HalfCloseResets, Close::Half) => Close::Abort,
-            (AbortIsOrderly, Close::Abort) => Close::Half,
+            (HalfCloseResets, CloseMode::Half) => CloseMode::Abort,
+            (AbortActsAsHalfClose, CloseMode::Abort) => CloseMode::Half,
             _ => how,
         };
         self.inner.close(conn, how);
@@ -334,8 +344,8 @@ impl Backend for MutatedBackend {
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
         match self.mutation {
-            SilenceIsNoMatter => {}
-            LeisureIsSilence => self.inner.close(conn, Close::Abort),
+            SilentPeerNeverTimesOut => {}
+            IdlePeerIsAborted => self.inner.close(conn, CloseMode::Abort),
             _ => self.inner.give_up_after(conn, silence),
         }
     }
@@ -350,9 +360,9 @@ impl Backend for MutatedBackend {
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
         match (self.mutation, op) {
-            (ClaimsDoNotGrow, MemoryOp::Resize { .. }) => Ok(0),
-            (ClaimsAreKept, MemoryOp::Release { .. }) => Ok(0),
-            (CollectionsTakeClaims, MemoryOp::Used) if self.collected.load(Ordering::SeqCst) => {
+            (ReservationsDoNotGrow, MemoryOp::Resize { .. }) => Ok(0),
+            (ReservationsAreNotFreed, MemoryOp::Release { .. }) => Ok(0),
+            (GcDropsReservations, MemoryOp::Used) if self.gc_has_run.load(Ordering::SeqCst) => {
                 Ok(0)
             }
             _ => self.inner.memory(op),
@@ -360,24 +370,24 @@ impl Backend for MutatedBackend {
     }
 }
 
-fn run(case: &Case, mutation: Wrong) -> Outcome {
+fn run_mutated_case(case: &ConformanceCase, mutation: Wrong) -> CaseResult {
     let wrapper: bench::BackendWrapper = Arc::new(move |inner| {
         Arc::new(MutatedBackend {
             inner,
             mutation,
-            tracked: Mutex::default(),
-            held: Mutex::default(),
-            datagrams: Mutex::default(),
-            delayed: Mutex::default(),
-            collected: AtomicBool::new(false),
+            tracked_ops: Mutex::default(),
+            withheld_frames: Mutex::default(),
+            datagram_conns: Mutex::default(),
+            delayed_results: Mutex::default(),
+            gc_has_run: AtomicBool::new(false),
         })
     });
     let reboot_mode =
-        if mutation == OldBootsLiveOn { RebootMode::Ignored } else { RebootMode::Real };
-    bench::run(case, wrapper, reboot_mode)
+        if mutation == RebootIsIgnored { RebootMode::Ignored } else { RebootMode::Real };
+    bench::run_case(case, wrapper, reboot_mode)
 }
 
-fn case(name: &str) -> &'static Case {
+fn case_by_name(name: &str) -> &'static ConformanceCase {
     CASES.iter().find(|case| case.name == name).unwrap_or_else(|| panic!("no case {name}"))
 }
 
@@ -388,7 +398,7 @@ fn real_backend_passes_the_conformance_suite() {
         .iter()
         .filter_map(|case| {
             let start = Instant::now();
-            let outcome = run(case, Nothing);
+            let outcome = run_mutated_case(case, Nothing);
             println!("{:8.0?}  {}", start.elapsed(), case.name);
             outcome.err().map(|why| format!("{}: {why}", case.name))
         })
@@ -406,7 +416,7 @@ fn every_mutation_is_detected() {
             scope.spawn(|| {
                 loop {
                     let Some((mutation, name)) = rows.lock().unwrap().next() else { return };
-                    match run(case(name), *mutation) {
+                    match run_mutated_case(case_by_name(name), *mutation) {
                         Ok(()) => missed
                             .lock()
                             .unwrap()

@@ -47,7 +47,7 @@ impl Datum {
     /// Returns this value with `item` appended. Strings are concatenated and lists grow by one
     /// item. An absent value acts as the empty list if `lists` is set or `item` is not a string,
     /// and otherwise as the empty string. Any other combination gives a list of both values.
-    pub fn with(&self, item: &Datum, lists: bool) -> Datum {
+    pub fn appended(&self, item: &Datum, lists: bool) -> Datum {
         match (self, item) {
             (Datum::Text(a), Datum::Text(b)) => Datum::Text(format!("{a}{b}")),
             (Datum::Absent, Datum::Text(b)) if !lists => Datum::Text(b.clone()),
@@ -59,6 +59,12 @@ impl Datum {
             }
             (other, item) => Datum::List(vec![other.clone(), item.clone()]),
         }
+    }
+
+    /// The released name of [`Self::appended`].
+    #[doc(hidden)]
+    pub fn with(&self, item: &Datum, lists: bool) -> Datum {
+        self.appended(item, lists)
     }
 }
 
@@ -83,7 +89,7 @@ impl std::fmt::Display for Datum {
 
 /// The type of the value behind a state, which determines how appends apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum ValueShape {
     Absent,
     Text,
     List,
@@ -92,95 +98,104 @@ pub(crate) enum Shape {
 
 /// The hashed form of a value, used by the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct State {
+pub(crate) struct HashedValue {
     pub hash: u128,
     /// The number of items in a list or bytes in a string, otherwise 0.
     pub len: u64,
-    pub shape: Shape,
+    pub shape: ValueShape,
 }
 
 /// Mixes a 64-bit word into a hash.
-pub(crate) fn mix(hash: u128, word: u64) -> u128 {
+pub(crate) fn mix_hash(hash: u128, word: u64) -> u128 {
     let a = hash as u64;
     let b = (hash >> 64) as u64;
-    let a = lane(a ^ word, 0x9e37_79b9_7f4a_7c15);
-    let b = lane(b.rotate_left(23) ^ word.wrapping_add(a.rotate_left(32)), 0xc2b2_ae3d_27d4_eb4f);
+    let a = splitmix_finalize(a ^ word, 0x9e37_79b9_7f4a_7c15);
+    let b = splitmix_finalize(
+        b.rotate_left(23) ^ word.wrapping_add(a.rotate_left(32)),
+        0xc2b2_ae3d_27d4_eb4f,
+    );
     u128::from(b) << 64 | u128::from(a)
 }
 
 /// The splitmix64 finaliser, applied to `x + odd`.
-fn lane(x: u64, odd: u64) -> u64 {
+fn splitmix_finalize(x: u64, odd: u64) -> u64 {
     let mut z = x.wrapping_add(odd);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
 }
 
-const TEXT: u128 = 0x7465_7874_0000_0001;
-const LIST: u128 = 0x6c69_7374_0000_0002;
+const EMPTY_TEXT_HASH: u128 = 0x7465_7874_0000_0001;
+const EMPTY_LIST_HASH: u128 = 0x6c69_7374_0000_0002;
 
-impl State {
-    pub(crate) const ABSENT: State = State { hash: 0xab5e_0000, len: 0, shape: Shape::Absent };
-    const EMPTY_LIST: State = State { hash: LIST, len: 0, shape: Shape::List };
-    const EMPTY_TEXT: State = State { hash: TEXT, len: 0, shape: Shape::Text };
+impl HashedValue {
+    pub(crate) const ABSENT: HashedValue =
+        HashedValue { hash: 0xab5e_0000, len: 0, shape: ValueShape::Absent };
+    const EMPTY_LIST: HashedValue =
+        HashedValue { hash: EMPTY_LIST_HASH, len: 0, shape: ValueShape::List };
+    const EMPTY_TEXT: HashedValue =
+        HashedValue { hash: EMPTY_TEXT_HASH, len: 0, shape: ValueShape::Text };
 
-    pub(crate) fn of(datum: &Datum) -> State {
+    pub(crate) fn of(datum: &Datum) -> HashedValue {
         let scalar = |tag: u64, word: u64| {
-            let hash = mix(mix(0x5ca1_a700, tag), word);
-            State { hash, len: 0, shape: Shape::Scalar }
+            let hash = mix_hash(mix_hash(0x5ca1_a700, tag), word);
+            HashedValue { hash, len: 0, shape: ValueShape::Scalar }
         };
         match datum {
-            Datum::Absent => State::ABSENT,
+            Datum::Absent => HashedValue::ABSENT,
             Datum::Bool(b) => scalar(1, u64::from(*b)),
             Datum::Int(n) => scalar(2, *n as u64),
-            Datum::Text(text) => State::EMPTY_TEXT.text(text),
-            Datum::List(items) => items.iter().fold(State::EMPTY_LIST, |s, i| s.push(State::of(i))),
+            Datum::Text(text) => HashedValue::EMPTY_TEXT.push_str(text),
+            Datum::List(items) => {
+                items.iter().fold(HashedValue::EMPTY_LIST, |s, i| s.push_item(HashedValue::of(i)))
+            }
             Datum::Other(text) => {
-                let hash = text.bytes().fold(mix(0x5ca1_a700, 3), |h, b| mix(h, u64::from(b)));
-                State { hash, len: 0, shape: Shape::Scalar }
+                let hash =
+                    text.bytes().fold(mix_hash(0x5ca1_a700, 3), |h, b| mix_hash(h, u64::from(b)));
+                HashedValue { hash, len: 0, shape: ValueShape::Scalar }
             }
         }
     }
 
-    fn push(self, item: State) -> State {
-        let hash = mix(mix(self.hash, item.hash as u64), (item.hash >> 64) as u64);
-        State { hash, len: self.len + 1, shape: Shape::List }
+    fn push_item(self, item: HashedValue) -> HashedValue {
+        let hash = mix_hash(mix_hash(self.hash, item.hash as u64), (item.hash >> 64) as u64);
+        HashedValue { hash, len: self.len + 1, shape: ValueShape::List }
     }
 
-    fn text(self, more: &str) -> State {
-        let hash = more.bytes().fold(self.hash, |h, b| mix(h, u64::from(b)));
-        State { hash, len: self.len + more.len() as u64, shape: Shape::Text }
+    fn push_str(self, more: &str) -> HashedValue {
+        let hash = more.bytes().fold(self.hash, |h, b| mix_hash(h, u64::from(b)));
+        HashedValue { hash, len: self.len + more.len() as u64, shape: ValueShape::Text }
     }
 
-    /// The equivalent of `Datum::with` for states. `state` is the state of `item`.
-    pub(crate) fn with(self, item: &Datum, state: State, lists: bool) -> State {
+    /// The equivalent of `Datum::appended` for states. `state` is the state of `item`.
+    pub(crate) fn appended(self, item: &Datum, state: HashedValue, lists: bool) -> HashedValue {
         match (self.shape, item) {
-            (Shape::Text, Datum::Text(more)) => self.text(more),
-            (Shape::Absent, Datum::Text(_)) if !lists => state,
-            (Shape::Absent, _) => State::EMPTY_LIST.push(state),
-            (Shape::List, _) => self.push(state),
-            _ => State::EMPTY_LIST.push(self).push(state),
+            (ValueShape::Text, Datum::Text(more)) => self.push_str(more),
+            (ValueShape::Absent, Datum::Text(_)) if !lists => state,
+            (ValueShape::Absent, _) => HashedValue::EMPTY_LIST.push_item(state),
+            (ValueShape::List, _) => self.push_item(state),
+            _ => HashedValue::EMPTY_LIST.push_item(self).push_item(state),
         }
     }
 
     /// Returns the hashes of all prefixes of a string or list, starting with the empty prefix.
     pub(crate) fn prefix_hashes(datum: &Datum) -> Vec<u128> {
         let mut state = match datum {
-            Datum::Text(_) => State::EMPTY_TEXT,
-            Datum::List(_) => State::EMPTY_LIST,
+            Datum::Text(_) => HashedValue::EMPTY_TEXT,
+            Datum::List(_) => HashedValue::EMPTY_LIST,
             _ => return Vec::new(),
         };
         let mut out = vec![state.hash];
         match datum {
             Datum::Text(text) => {
                 for byte in text.bytes() {
-                    state.hash = mix(state.hash, u64::from(byte));
+                    state.hash = mix_hash(state.hash, u64::from(byte));
                     out.push(state.hash);
                 }
             }
             Datum::List(items) => {
                 for item in items {
-                    state = state.push(State::of(item));
+                    state = state.push_item(HashedValue::of(item));
                     out.push(state.hash);
                 }
             }
@@ -195,7 +210,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn datum() -> impl Strategy<Value = Datum> {
+    fn arb_datum() -> impl Strategy<Value = Datum> {
         let leaf = prop_oneof![
             Just(Datum::Absent),
             any::<bool>().prop_map(Datum::Bool),
@@ -209,23 +224,23 @@ mod tests {
 
     proptest! {
         #[test]
-        fn states_are_equal_when_values_are(a in datum(), b in datum()) {
-            prop_assert_eq!(State::of(&a) == State::of(&b), a == b);
+        fn states_are_equal_when_values_are(a in arb_datum(), b in arb_datum()) {
+            prop_assert_eq!(HashedValue::of(&a) == HashedValue::of(&b), a == b);
         }
 
         #[test]
-        fn state_append_matches_value_append(a in datum(), b in datum(), lists in any::<bool>()) {
-            let state = State::of(&a).with(&b, State::of(&b), lists);
-            prop_assert_eq!(state, State::of(&a.with(&b, lists)));
+        fn state_append_matches_value_append(a in arb_datum(), b in arb_datum(), lists in any::<bool>()) {
+            let state = HashedValue::of(&a).appended(&b, HashedValue::of(&b), lists);
+            prop_assert_eq!(state, HashedValue::of(&a.appended(&b, lists)));
         }
 
         #[test]
         fn prefix_hashes_match_hashes_of_prefixes(text in "[ab]{0,6}", cut in 0_usize..7) {
             let cut = cut.min(text.len());
-            let begins = State::prefix_hashes(&Datum::Text(text.clone()));
+            let begins = HashedValue::prefix_hashes(&Datum::Text(text.clone()));
             prop_assert_eq!(begins.len(), text.len() + 1);
             let head = Datum::Text(text[..cut].to_string());
-            prop_assert_eq!(begins[cut], State::of(&head).hash);
+            prop_assert_eq!(begins[cut], HashedValue::of(&head).hash);
         }
     }
 }

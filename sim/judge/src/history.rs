@@ -72,7 +72,7 @@ impl std::fmt::Display for Action {
 
 /// The subhistory of one object: a register, a key or a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct Subhistory {
     /// The object's key, if the history has several objects.
     pub key: Option<String>,
     /// The value before all operations.
@@ -83,7 +83,7 @@ pub struct Part {
 
 /// Returns the prefix of a history up to and including position `last`. Operations that return
 /// later become pending, with an unknown outcome, unless they failed.
-pub fn prefix(part: &Part, last: i64) -> Part {
+pub fn prefix(part: &Subhistory, last: i64) -> Subhistory {
     let ops = part.ops.iter().filter(|op| op.call <= last).map(|op| {
         let mut op = op.clone();
         if op.ret.is_some_and(|ret| ret > last) && op.status != Status::Fail {
@@ -92,5 +92,5 @@ pub fn prefix(part: &Part, last: i64) -> Part {
         }
         op
     });
-    Part { key: part.key.clone(), init: part.init.clone(), ops: ops.collect() }
+    Subhistory { key: part.key.clone(), init: part.init.clone(), ops: ops.collect() }
 }

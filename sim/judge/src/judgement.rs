@@ -9,9 +9,9 @@
 
 use serde_json::Value;
 
-use crate::history::{Part, Status, prefix};
+use crate::history::{Status, Subhistory, prefix};
 use crate::plan::ProgramOrder;
-use crate::ways::{SearchResult, search};
+use crate::ways::{SearchResult, search_linearization};
 
 /// The verdict on a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,12 +26,18 @@ pub enum Ruling {
 
 impl Ruling {
     /// The verdict's name in JSON output.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Ruling::Linearizable => "linearizable",
             Ruling::Violated => "violated",
             Ruling::Unknown => "unknown",
         }
+    }
+
+    /// The released name of [`Self::as_str`].
+    #[doc(hidden)]
+    pub fn word(self) -> &'static str {
+        self.as_str()
     }
 }
 
@@ -56,25 +62,25 @@ pub struct Decision {
 }
 
 /// Checks one subhistory for linearizability, deducting the steps used from `budget`.
-pub fn decide(part: &Part, budget: &mut u64) -> Ruling {
-    match search(part, &ProgramOrder::new(), budget) {
-        SearchResult::Order(_) => Ruling::Linearizable,
-        SearchResult::None { .. } => Ruling::Violated,
+pub fn decide(part: &Subhistory, budget: &mut u64) -> Ruling {
+    match search_linearization(part, &ProgramOrder::new(), budget) {
+        SearchResult::Linearizable(_) => Ruling::Linearizable,
+        SearchResult::NotLinearizable { .. } => Ruling::Violated,
         SearchResult::BudgetExhausted => Ruling::Unknown,
     }
 }
 
 /// Returns a linearization of a subhistory as operation indices, if one is found within `budget`.
-pub fn explain(part: &Part, budget: &mut u64) -> Option<Vec<usize>> {
-    match search(part, &ProgramOrder::new(), budget) {
-        SearchResult::Order(order) => Some(order),
+pub fn find_linearization(part: &Subhistory, budget: &mut u64) -> Option<Vec<usize>> {
+    match search_linearization(part, &ProgramOrder::new(), budget) {
+        SearchResult::Linearizable(order) => Some(order),
         _ => None,
     }
 }
 
 /// Checks independent subhistories with a shared budget. `budget` counts search steps (visits to
 /// the event list). A hundred million take about half a second.
-pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
+pub fn decide_all(parts: &[Subhistory], budget: u64) -> Decision {
     let mut order: Vec<usize> = (0..parts.len()).collect();
     order.sort_by_key(|i| parts[*i].ops.len());
     let mut search_budget = budget;
@@ -82,18 +88,22 @@ pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
     let mut verdict = Ruling::Linearizable;
     let mut failure: Option<Failure> = None;
     for i in order {
-        match search(&parts[i], &ProgramOrder::new(), &mut search_budget) {
-            SearchResult::Order(_) => {}
+        match search_linearization(&parts[i], &ProgramOrder::new(), &mut search_budget) {
+            SearchResult::Linearizable(_) => {}
             SearchResult::BudgetExhausted => {
                 search_budget = 0;
                 if verdict == Ruling::Linearizable {
                     verdict = Ruling::Unknown;
                 }
             }
-            SearchResult::None { reached } => {
+            SearchResult::NotLinearizable { furthest_position } => {
                 verdict = Ruling::Violated;
-                let (op, at) =
-                    first_failure(&parts[i], &ProgramOrder::new(), reached, &mut bisection_budget);
+                let (op, at) = first_failure(
+                    &parts[i],
+                    &ProgramOrder::new(),
+                    furthest_position,
+                    &mut bisection_budget,
+                );
                 if failure.as_ref().is_none_or(|known| at < known.at) {
                     failure = Some(Failure { part: i, op, at });
                 }
@@ -106,7 +116,7 @@ pub fn decide_all(parts: &[Part], budget: u64) -> Decision {
 /// Returns the index of the operation whose completion first makes `part` non-linearizable, and the
 /// position of that completion.
 pub(crate) fn first_failure(
-    part: &Part,
+    part: &Subhistory,
     order: &ProgramOrder,
     reached: i64,
     budget: &mut u64,
@@ -115,7 +125,10 @@ pub(crate) fn first_failure(
     let mut ends: Vec<(i64, usize)> = ends.collect();
     ends.sort_unstable();
     let fails = |at: i64, budget: &mut u64| {
-        matches!(search(&prefix(part, at), order, budget), SearchResult::None { .. })
+        matches!(
+            search_linearization(&prefix(part, at), order, budget),
+            SearchResult::NotLinearizable { .. }
+        )
     };
     // Prefixes that end before `low` are linearizable. The prefix that ends at `high` is not.
     let mut low = ends.partition_point(|(at, _)| *at < reached);
@@ -147,7 +160,7 @@ pub struct History {
 #[derive(Clone, Debug)]
 pub enum Content {
     /// Reads and writes of independent objects.
-    Parts(Vec<Part>),
+    Parts(Vec<Subhistory>),
     /// Sends to and polls of Kafka partitions.
     Kafka(Vec<crate::kafka::KafkaOp>),
 }

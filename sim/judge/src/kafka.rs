@@ -52,12 +52,18 @@ impl Action {
     }
 
     /// Prefixes each partition name with `topic/`.
-    pub fn within(&mut self, topic: &str) {
+    pub fn prefix_with_topic(&mut self, topic: &str) {
         let name = |partition: &mut String| partition.insert_str(0, &format!("{topic}/"));
         match self {
             Action::Send(partition, ..) => name(partition),
             Action::Poll(records) => records.iter_mut().for_each(|(partition, ..)| name(partition)),
         }
+    }
+
+    /// The released name of [`Self::prefix_with_topic`].
+    #[doc(hidden)]
+    pub fn within(&mut self, topic: &str) {
+        self.prefix_with_topic(topic)
     }
 }
 
@@ -77,25 +83,25 @@ pub struct Anomaly {
     pub text: String,
 }
 
-/// An observation of `value` at some offset, by operation `op`, which completed at position `at`.
-struct Observation<'a> {
+/// An observation of `value` at some offset, by operation `op_id`, which completed at position `completed_at`.
+struct OffsetObservation<'a> {
     value: &'a Datum,
-    at: i64,
-    op: &'a Value,
+    completed_at: i64,
+    op_id: &'a Value,
 }
 
 /// The observed state of a partition.
 #[derive(Default)]
-struct Partition<'a> {
+struct ObservedPartition<'a> {
     /// The first observation of each offset.
-    offsets: BTreeMap<i64, Observation<'a>>,
+    first_observations: BTreeMap<i64, OffsetObservation<'a>>,
     /// Each offset's index among the observed offsets.
-    ranks: BTreeMap<i64, usize>,
+    offset_ranks: BTreeMap<i64, usize>,
     /// The first offset at which each value was observed.
-    values: BTreeMap<&'a Datum, i64>,
-    polled: BTreeMap<&'a Datum, ()>,
+    first_offset_by_value: BTreeMap<&'a Datum, i64>,
+    polled_values: BTreeMap<&'a Datum, ()>,
     /// The highest offset polled.
-    max_polled: Option<i64>,
+    max_polled_offset: Option<i64>,
 }
 
 /// Returns all anomalies, ordered by the position that confirms them, with one entry per type and
@@ -105,12 +111,12 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
     let mut done: Vec<&KafkaOp> = ops.iter().filter(done).collect();
     done.sort_by_key(|op| op.ret);
     let mut found = Vec::new();
-    let mut partitions: BTreeMap<&str, Partition<'_>> = BTreeMap::new();
+    let mut partitions: BTreeMap<&str, ObservedPartition<'_>> = BTreeMap::new();
     for op in &done {
         match &op.action {
             Action::Send(name, value, Some(offset)) => {
                 let partition = partitions.entry(name).or_default();
-                partition.observe(name, *offset, value, op, &mut found);
+                partition.record_observation(name, *offset, value, op, &mut found);
             }
             Action::Send(name, ..) => {
                 partitions.entry(name).or_default();
@@ -118,31 +124,31 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
             Action::Poll(records) => {
                 for (name, offset, value) in records {
                     let partition = partitions.entry(name).or_default();
-                    partition.observe(name, *offset, value, op, &mut found);
-                    partition.polled.insert(value, ());
-                    partition.max_polled = partition.max_polled.max(Some(*offset));
+                    partition.record_observation(name, *offset, value, op, &mut found);
+                    partition.polled_values.insert(value, ());
+                    partition.max_polled_offset = partition.max_polled_offset.max(Some(*offset));
                 }
             }
         }
     }
     for partition in partitions.values_mut() {
-        partition.ranks = partition.offsets.keys().copied().zip(0..).collect();
+        partition.offset_ranks = partition.first_observations.keys().copied().zip(0..).collect();
     }
     let progress = poll_progress(&done);
-    never_polled(&done, &partitions, &progress, &mut found);
-    let first_sends = first_sends(ops);
-    never_sent(&first_sends, &done, &mut found);
-    beyond_end(&first_sends, &done, &progress, &mut found);
-    out_of_order(ops, &first_sends, &partitions, &mut found);
+    report_never_polled(&done, &partitions, &progress, &mut found);
+    let first_sends = first_send_positions(ops);
+    report_never_sent(&first_sends, &done, &mut found);
+    report_polls_beyond_end(&first_sends, &done, &progress, &mut found);
+    report_out_of_order(ops, &first_sends, &partitions, &mut found);
     found.sort_by(|a, b| (a.at, a.name).cmp(&(b.at, b.name)));
     found.dedup_by(|a, b| (a.name, &a.op) == (b.name, &b.op));
     found
 }
 
-impl<'a> Partition<'a> {
+impl<'a> ObservedPartition<'a> {
     /// Records that `op` observed `value` at `offset`, and reports conflicts with earlier
     /// observations.
-    fn observe(
+    fn record_observation(
         &mut self,
         name: &str,
         offset: i64,
@@ -152,41 +158,42 @@ impl<'a> Partition<'a> {
     ) {
         let at = op.ret.unwrap_or(i64::MAX);
         let mut report = |name, text| found.push(Anomaly { name, op: op.id.clone(), at, text });
-        match self.offsets.get(&offset) {
+        match self.first_observations.get(&offset) {
             Some(known) if known.value != value => {
                 let first = known.value;
-                let by = known.op;
+                let by = known.op_id;
                 let text = format!("{name}@{offset} is {value}; operation {by} observed {first}");
                 report("inconsistent-offsets", text);
             }
             Some(_) => {}
             None => {
-                self.offsets.insert(offset, Observation { value, at, op: &op.id });
+                self.first_observations
+                    .insert(offset, OffsetObservation { value, completed_at: at, op_id: &op.id });
             }
         }
-        match self.values.get(value) {
+        match self.first_offset_by_value.get(value) {
             Some(known) if *known != offset => {
                 let text = format!("{value} appears at both {name}@{known} and {name}@{offset}");
                 report("duplicate", text);
             }
             Some(_) => {}
             None => {
-                self.values.insert(value, offset);
+                self.first_offset_by_value.insert(value, offset);
             }
         }
     }
 
     /// Returns the first observed offset strictly between `a` and `b`.
-    fn between(&self, a: i64, b: i64) -> Option<(i64, &Observation<'a>)> {
-        let after = self.offsets.range(a.saturating_add(1)..b).next();
+    fn first_offset_between(&self, a: i64, b: i64) -> Option<(i64, &OffsetObservation<'a>)> {
+        let after = self.first_observations.range(a.saturating_add(1)..b).next();
         after.map(|(offset, seen)| (*offset, seen))
     }
 }
 
 /// Reports acknowledged sends that no poll returned.
-fn never_polled(
+fn report_never_polled(
     done: &[&KafkaOp],
-    partitions: &BTreeMap<&str, Partition<'_>>,
+    partitions: &BTreeMap<&str, ObservedPartition<'_>>,
     progress: &PollProgress<'_>,
     found: &mut Vec<Anomaly>,
 ) {
@@ -194,11 +201,12 @@ fn never_polled(
     for op in done {
         let Action::Send(name, value, offset) = &op.action else { continue };
         let partition = &partitions[name.as_str()];
-        if partition.polled.contains_key(value) {
+        if partition.polled_values.contains_key(value) {
             continue;
         }
         let acked = op.ret.unwrap_or(end);
-        let below = offset.filter(|offset| partition.max_polled.is_some_and(|top| *offset <= top));
+        let below =
+            offset.filter(|offset| partition.max_polled_offset.is_some_and(|top| *offset <= top));
         let Some(offset) = below else {
             let text = format!("{value} was acknowledged in {name} and never polled");
             found.push(Anomaly { name: "unseen", op: op.id.clone(), at: end, text });
@@ -232,10 +240,10 @@ fn poll_progress<'a>(done: &[&'a KafkaOp]) -> PollProgress<'a> {
 }
 
 /// The position of the first send invocation for each partition and value.
-type FirstSends<'a> = BTreeMap<(&'a str, &'a Datum), i64>;
+type FirstSendPositions<'a> = BTreeMap<(&'a str, &'a Datum), i64>;
 
-fn first_sends(ops: &[KafkaOp]) -> FirstSends<'_> {
-    let mut first_sends = FirstSends::new();
+fn first_send_positions(ops: &[KafkaOp]) -> FirstSendPositions<'_> {
+    let mut first_sends = FirstSendPositions::new();
     // Failed sends never took effect.
     for op in ops.iter().filter(|op| op.status != Status::Fail) {
         let Action::Send(name, value, _) = &op.action else { continue };
@@ -246,7 +254,11 @@ fn first_sends(ops: &[KafkaOp]) -> FirstSends<'_> {
 }
 
 /// Reports polled records that had not been sent.
-fn never_sent(first_sends: &FirstSends<'_>, done: &[&KafkaOp], found: &mut Vec<Anomaly>) {
+fn report_never_sent(
+    first_sends: &FirstSendPositions<'_>,
+    done: &[&KafkaOp],
+    found: &mut Vec<Anomaly>,
+) {
     for op in done {
         let (Action::Poll(records), Some(at)) = (&op.action, op.ret) else { continue };
         for (name, offset, value) in records {
@@ -264,8 +276,8 @@ fn never_sent(first_sends: &FirstSends<'_>, done: &[&KafkaOp], found: &mut Vec<A
 
 /// Reports polls beyond the end of the log. A later send must be appended after every existing
 /// record.
-fn beyond_end(
-    first_sends: &FirstSends<'_>,
+fn report_polls_beyond_end(
+    first_sends: &FirstSendPositions<'_>,
     done: &[&KafkaOp],
     progress: &PollProgress<'_>,
     found: &mut Vec<Anomaly>,
@@ -288,10 +300,10 @@ fn beyond_end(
 
 /// Reports nonmonotonic sends, nonmonotonic polls and skips, taking each client's operations in
 /// invocation order.
-fn out_of_order(
+fn report_out_of_order(
     ops: &[KafkaOp],
-    first_sends: &FirstSends<'_>,
-    partitions: &BTreeMap<&str, Partition<'_>>,
+    first_sends: &FirstSendPositions<'_>,
+    partitions: &BTreeMap<&str, ObservedPartition<'_>>,
     found: &mut Vec<Anomaly>,
 ) {
     let mut ops: Vec<&KafkaOp> = ops.iter().filter(|op| op.status != Status::Fail).collect();
@@ -341,12 +353,12 @@ fn out_of_order(
                         report("nonmonotonic-poll", at, text);
                     } else if before == lost
                         && let Some((skipped, seen)) =
-                            partitions[name.as_str()].between(last, *offset)
+                            partitions[name.as_str()].first_offset_between(last, *offset)
                     {
                         let text = format!(
                             "polls jumped from {name}@{last} to @{offset}, skipping @{skipped}"
                         );
-                        report("poll-skip", at.max(seen.at), text);
+                        report("poll-skip", at.max(seen.completed_at), text);
                     }
                 }
             }

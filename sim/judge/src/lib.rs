@@ -35,15 +35,25 @@ mod search;
 mod tried;
 mod ways;
 
-pub use account::{Account, account};
+pub use account::{ViolationDetails, explain_violation};
 pub use datum::Datum;
-pub use history::{Action, Op, Part, Status, prefix};
+pub use history::{Action, Op, Status, Subhistory, prefix};
 #[doc(hidden)]
 pub use judgement::Ruling as Verdict;
 pub use judgement::{
-    Content, Decision, Failure, History, Judgement, Ruling, decide, decide_all, explain,
+    Content, Decision, Failure, History, Judgement, Ruling, decide, decide_all, find_linearization,
 };
 pub use line::parse;
 
 /// The default search budget, in steps. One step is one visit to the search's event list.
 pub const BUDGET: u64 = 1_000_000_000;
+
+// Released names.
+#[doc(hidden)]
+pub use self::Subhistory as Part;
+#[doc(hidden)]
+pub use self::ViolationDetails as Account;
+#[doc(hidden)]
+pub use self::explain_violation as account;
+#[doc(hidden)]
+pub use self::find_linearization as explain;

@@ -22,23 +22,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use crate::datum::Datum;
-use crate::history::{Action, Op, Part, Status};
+use crate::history::{Action, Op, Status, Subhistory};
 use crate::judgement::{Content, History};
 use crate::kafka::{self, KafkaOp};
 
 /// The maximum number of operations in a history.
-const MAX_OPS: usize = 1_000_000;
+const MAX_HISTORY_OPS: usize = 1_000_000;
 
 /// The supported format version.
-const FORMAT: u64 = 1;
+const FORMAT_VERSION: u64 = 1;
 
 /// The fields allowed in a history and in an operation.
-const FIELDS: [&str; 6] = ["id", "model", "init", "nil_read", "ops", "format"];
+const HISTORY_FIELDS: [&str; 6] = ["id", "model", "init", "nil_read", "ops", "format"];
 const OP_FIELDS: [&str; 9] = ["id", "client", "key", "f", "in", "out", "call", "ret", "status"];
 
 /// The data type that defines the semantics of the operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Model {
+enum JsonlModel {
     Register,
     CasRegister,
     Kv,
@@ -46,22 +46,22 @@ enum Model {
     Kafka,
 }
 
-const MODELS: [(&str, Model); 5] = [
-    ("register", Model::Register),
-    ("cas-register", Model::CasRegister),
-    ("kv", Model::Kv),
-    ("log", Model::Log),
-    ("kafka", Model::Kafka),
+const MODELS_BY_NAME: [(&str, JsonlModel); 5] = [
+    ("register", JsonlModel::Register),
+    ("cas-register", JsonlModel::CasRegister),
+    ("kv", JsonlModel::Kv),
+    ("log", JsonlModel::Log),
+    ("kafka", JsonlModel::Kafka),
 ];
 
-impl Model {
+impl JsonlModel {
     fn op_names(self) -> &'static [&'static str] {
         match self {
-            Model::Register => &["read", "write"],
-            Model::CasRegister => &["read", "write", "cas"],
-            Model::Kv => &["get", "put", "append"],
-            Model::Log => &["append", "read"],
-            Model::Kafka => &["send", "poll"],
+            JsonlModel::Register => &["read", "write"],
+            JsonlModel::CasRegister => &["read", "write", "cas"],
+            JsonlModel::Kv => &["get", "put", "append"],
+            JsonlModel::Log => &["append", "read"],
+            JsonlModel::Kafka => &["send", "poll"],
         }
     }
 }
@@ -74,21 +74,21 @@ pub fn parse(line: &str) -> Result<History, String> {
     let value: Value = serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
     let Value::Object(line) = value else { return Err("not a JSON object".to_string()) };
     check_format(&line)?;
-    let id = id(&line)?;
-    let model = model(&line)?;
-    let nil_is_absent = nil_is_absent(&line)?;
-    let ops = ops(&line)?;
-    let reader = Reader { model, nil_is_absent };
+    let id = parse_history_id(&line)?;
+    let model = parse_model(&line)?;
+    let nil_is_absent = parse_nil_is_absent(&line)?;
+    let ops = ops_array(&line)?;
+    let reader = OpInterpreter { model, nil_is_absent };
     let mut events = Vec::new();
     let mut read = Vec::new();
     for (i, op) in ops.iter().enumerate() {
-        let raw = raw(op).map_err(|why| format!("op {}: {why}", i + 1))?;
+        let raw = parse_raw_op(op).map_err(|why| format!("op {}: {why}", i + 1))?;
         events.push(raw.call);
         events.extend(raw.ret);
         read.push(raw);
     }
-    let keyed = model == Model::Kv || read.iter().any(|op| op.key.is_some());
-    let keyed = keyed && model != Model::Kafka;
+    let keyed = model == JsonlModel::Kv || read.iter().any(|op| op.key.is_some());
+    let keyed = keyed && model != JsonlModel::Kafka;
     if let Some(at) = read.iter().position(|op| keyed && op.key.is_none()) {
         return Err(format!(
             "op {}: `key` is missing, but this model or the other operations use keys",
@@ -97,11 +97,11 @@ pub fn parse(line: &str) -> Result<History, String> {
     }
     events.sort_unstable();
     let init = line.get("init").unwrap_or(&Value::Null);
-    let content = reader.content(init, &read)?;
+    let content = reader.build_content(init, &read)?;
     Ok(History { id, events, content })
 }
 
-pub(crate) fn id(line: &Map<String, Value>) -> Result<Value, String> {
+pub(crate) fn parse_history_id(line: &Map<String, Value>) -> Result<Value, String> {
     Ok(match line.get("id") {
         Some(id @ (Value::String(_) | Value::Number(_))) => id.clone(),
         Some(_) => return Err("`id` is neither a string nor a number".to_string()),
@@ -109,7 +109,7 @@ pub(crate) fn id(line: &Map<String, Value>) -> Result<Value, String> {
     })
 }
 
-pub(crate) fn nil_is_absent(line: &Map<String, Value>) -> Result<bool, String> {
+pub(crate) fn parse_nil_is_absent(line: &Map<String, Value>) -> Result<bool, String> {
     Ok(match line.get("nil_read") {
         None | Some(Value::Null) => true,
         Some(Value::String(word)) if word == "absent" => true,
@@ -120,11 +120,11 @@ pub(crate) fn nil_is_absent(line: &Map<String, Value>) -> Result<bool, String> {
     })
 }
 
-pub(crate) fn ops(line: &Map<String, Value>) -> Result<&[Value], String> {
+pub(crate) fn ops_array(line: &Map<String, Value>) -> Result<&[Value], String> {
     Ok(match line.get("ops") {
-        Some(Value::Array(ops)) if ops.len() <= MAX_OPS => ops,
+        Some(Value::Array(ops)) if ops.len() <= MAX_HISTORY_OPS => ops,
         Some(Value::Array(ops)) => {
-            return Err(format!("{} ops; the maximum is {MAX_OPS}", ops.len()));
+            return Err(format!("{} ops; the maximum is {MAX_HISTORY_OPS}", ops.len()));
         }
         Some(_) => return Err("`ops` is not a list".to_string()),
         None => return Err("`ops` is missing".to_string()),
@@ -135,29 +135,29 @@ pub(crate) fn ops(line: &Map<String, Value>) -> Result<&[Value], String> {
 pub(crate) fn check_format(line: &Map<String, Value>) -> Result<(), String> {
     match line.get("format") {
         None => {}
-        Some(format) if format.as_u64() == Some(FORMAT) => {}
+        Some(format) if format.as_u64() == Some(FORMAT_VERSION) => {}
         Some(format) => {
             return Err(format!(
-                "the history has format {format}, but this version reads format {FORMAT}; judge \
+                "the history has format {format}, but this version reads format {FORMAT_VERSION}; judge \
                  it with the version that wrote it, or a later one"
             ));
         }
     }
-    check_fields(line, &FIELDS)
+    reject_unknown_fields(line, &HISTORY_FIELDS)
 }
 
-fn check_fields(object: &Map<String, Value>, fields: &[&str]) -> Result<(), String> {
+fn reject_unknown_fields(object: &Map<String, Value>, fields: &[&str]) -> Result<(), String> {
     match object.keys().find(|name| !fields.contains(&name.as_str())) {
         Some(name) => Err(format!("unknown field `{name}`; expected one of {}", fields.join(", "))),
         None => Ok(()),
     }
 }
 
-fn model(line: &Map<String, Value>) -> Result<Model, String> {
-    let all = MODELS.map(|(word, _)| word).join(", ");
+fn parse_model(line: &Map<String, Value>) -> Result<JsonlModel, String> {
+    let all = MODELS_BY_NAME.map(|(word, _)| word).join(", ");
     match line.get("model") {
         Some(Value::String(text)) => {
-            let known = MODELS.iter().find(|(word, _)| word == text);
+            let known = MODELS_BY_NAME.iter().find(|(word, _)| word == text);
             known.map(|m| m.1).ok_or(format!("unknown model `{text}`; expected one of {all}"))
         }
         Some(_) => Err("`model` is not a string".to_string()),
@@ -172,7 +172,7 @@ pub(crate) struct RawOp<'a> {
     pub key: Option<String>,
     pub f: &'a str,
     pub input: &'a [Value],
-    pub out: &'a Value,
+    pub output: &'a Value,
     pub call: i64,
     pub ret: Option<i64>,
     pub status: Status,
@@ -192,9 +192,9 @@ impl RawOp<'_> {
     }
 }
 
-pub(crate) fn raw(op: &Value) -> Result<RawOp<'_>, String> {
+pub(crate) fn parse_raw_op(op: &Value) -> Result<RawOp<'_>, String> {
     let Value::Object(op) = op else { return Err("not an object".to_string()) };
-    check_fields(op, &OP_FIELDS)?;
+    reject_unknown_fields(op, &OP_FIELDS)?;
     let string_field = |name: &str| match op.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
@@ -235,47 +235,47 @@ pub(crate) fn raw(op: &Value) -> Result<RawOp<'_>, String> {
         Some(Value::Array(input)) => &input[..],
         Some(_) => return Err("`in` is not a list".to_string()),
     };
-    let out = op.get("out").unwrap_or(&Value::Null);
+    let output = op.get("out").unwrap_or(&Value::Null);
     let client = string_field("client")?;
     let key = string_field("key")?;
-    Ok(RawOp { id, client, key, f, input, out, call, ret, status })
+    Ok(RawOp { id, client, key, f, input, output, call, ret, status })
 }
 
-struct Reader {
-    model: Model,
+struct OpInterpreter {
+    model: JsonlModel,
     nil_is_absent: bool,
 }
 
-impl Reader {
-    fn content(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<Content, String> {
-        if self.model == Model::Kafka {
-            return Ok(Content::Kafka(self.partitions(ops)?));
+impl OpInterpreter {
+    fn build_content(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<Content, String> {
+        if self.model == JsonlModel::Kafka {
+            return Ok(Content::Kafka(self.parse_kafka_ops(ops)?));
         }
         let at = |i: usize| move |why| format!("op {}: {why}", i + 1);
-        let mut parts: BTreeMap<Option<&str>, Part> = BTreeMap::new();
+        let mut parts: BTreeMap<Option<&str>, Subhistory> = BTreeMap::new();
         for (i, op) in ops.iter().enumerate() {
-            let action = self.action(op).map_err(at(i))?;
+            let action = self.parse_action(op).map_err(at(i))?;
             let key = op.key.as_deref();
-            let init = self.init(init, key)?;
-            let empty = || Part { key: key.map(str::to_string), init, ops: Vec::new() };
+            let init = self.initial_value(init, key)?;
+            let empty = || Subhistory { key: key.map(str::to_string), init, ops: Vec::new() };
             let part = parts.entry(key).or_insert_with(empty);
             part.ops.push(op.as_op(action));
         }
         if parts.is_empty() {
-            self.init(init, None)?;
+            self.initial_value(init, None)?;
         }
         Ok(Content::Parts(parts.into_values().collect()))
     }
 
-    fn init(&self, init: &Value, key: Option<&str>) -> Result<Datum, String> {
+    fn initial_value(&self, init: &Value, key: Option<&str>) -> Result<Datum, String> {
         let init = match (init, key) {
             (Value::Object(keys), Some(key)) => keys.get(key).unwrap_or(&Value::Null),
             (init, _) => init,
         };
         match (self.model, init) {
-            (Model::Log, Value::Null) => Ok(Datum::List(Vec::new())),
-            (Model::Log, Value::Array(_)) => Ok(Datum::of(init)),
-            (Model::Log, other) => {
+            (JsonlModel::Log, Value::Null) => Ok(Datum::List(Vec::new())),
+            (JsonlModel::Log, Value::Array(_)) => Ok(Datum::of(init)),
+            (JsonlModel::Log, other) => {
                 Err(format!("`init` is {other}; the initial value of a log must be a list"))
             }
             (_, init) => Ok(Datum::of(init)),
@@ -283,36 +283,39 @@ impl Reader {
     }
 
     /// Returns the operation's arguments, or an error unless there are exactly `N`.
-    fn arguments<'a, const N: usize>(&self, op: &RawOp<'a>) -> Result<&'a [Value; N], String> {
+    fn exact_arguments<'a, const N: usize>(
+        &self,
+        op: &RawOp<'a>,
+    ) -> Result<&'a [Value; N], String> {
         let count = op.input.len();
         op.input.try_into().map_err(|_| format!("`{}` takes {N} values in `in`, not {count}", op.f))
     }
 
-    fn unknown<T>(&self, f: &str) -> Result<T, String> {
+    fn unknown_op_error<T>(&self, f: &str) -> Result<T, String> {
         let all = self.model.op_names().join(", ");
         Err(format!("unknown operation `{f}` for this model; expected one of {all}"))
     }
 
-    fn action(&self, op: &RawOp<'_>) -> Result<Action, String> {
+    fn parse_action(&self, op: &RawOp<'_>) -> Result<Action, String> {
         if !self.model.op_names().contains(&op.f) {
-            return self.unknown(op.f);
+            return self.unknown_op_error(op.f);
         }
         match op.f {
             "read" | "get" => {
-                self.arguments::<0>(op)?;
-                self.read(op)
+                self.exact_arguments::<0>(op)?;
+                self.parse_read(op)
             }
             "write" | "put" => {
-                let [value] = self.arguments(op)?;
+                let [value] = self.exact_arguments(op)?;
                 Ok(Action::Write(Datum::of(value)))
             }
             "append" => {
-                let [item] = self.arguments(op)?;
-                Ok(Action::Append(Datum::of(item), self.position(op)?))
+                let [item] = self.exact_arguments(op)?;
+                Ok(Action::Append(Datum::of(item), self.parse_append_position(op)?))
             }
             _ => {
-                let [old, new] = self.arguments(op)?;
-                let done = match op.out {
+                let [old, new] = self.exact_arguments(op)?;
+                let done = match op.output {
                     Value::Bool(done) => Some(*done),
                     Value::Null => None,
                     _ if !op.is_ok() => None,
@@ -323,13 +326,13 @@ impl Reader {
         }
     }
 
-    fn read(&self, op: &RawOp<'_>) -> Result<Action, String> {
-        let found = match (self.model, op.out) {
+    fn parse_read(&self, op: &RawOp<'_>) -> Result<Action, String> {
+        let found = match (self.model, op.output) {
             _ if !op.is_ok() => None,
             (_, Value::Null) if !self.nil_is_absent => None,
-            (Model::Log, Value::Null) => Some(Datum::List(Vec::new())),
-            (Model::Log, Value::Array(_)) => Some(Datum::of(op.out)),
-            (Model::Log, other) => {
+            (JsonlModel::Log, Value::Null) => Some(Datum::List(Vec::new())),
+            (JsonlModel::Log, Value::Array(_)) => Some(Datum::of(op.output)),
+            (JsonlModel::Log, other) => {
                 return Err(format!("a log read must return a list, not {other}"));
             }
             (_, out) => Some(Datum::of(out)),
@@ -337,17 +340,17 @@ impl Reader {
         Ok(Action::Read(found))
     }
 
-    fn position(&self, op: &RawOp<'_>) -> Result<Option<u64>, String> {
-        if self.model != Model::Log || !op.is_ok() || op.out.is_null() {
+    fn parse_append_position(&self, op: &RawOp<'_>) -> Result<Option<u64>, String> {
+        if self.model != JsonlModel::Log || !op.is_ok() || op.output.is_null() {
             return Ok(None);
         }
-        let position = op.out.as_u64().map(Some);
-        position.ok_or(format!("an append must return a non-negative position, not {}", op.out))
+        let position = op.output.as_u64().map(Some);
+        position.ok_or(format!("an append must return a non-negative position, not {}", op.output))
     }
 
     /// Parses Kafka operations. If keys are topics, each partition name is prefixed with its topic.
-    fn partitions(&self, ops: &[RawOp<'_>]) -> Result<Vec<KafkaOp>, String> {
-        let read = |(i, op)| self.kafka(op).map_err(|why| format!("op {}: {why}", i + 1));
+    fn parse_kafka_ops(&self, ops: &[RawOp<'_>]) -> Result<Vec<KafkaOp>, String> {
+        let read = |(i, op)| self.parse_kafka_op(op).map_err(|why| format!("op {}: {why}", i + 1));
         let mut read: Vec<KafkaOp> = ops.iter().enumerate().map(read).collect::<Result<_, _>>()?;
         let named = |keyed: bool| {
             let those = ops.iter().zip(&read).filter(|(op, _)| op.key.is_some() == keyed);
@@ -355,33 +358,34 @@ impl Reader {
         };
         if named(true).is_disjoint(&named(false)) {
             for (op, raw) in read.iter_mut().zip(ops) {
-                raw.key.iter().for_each(|topic| op.action.within(topic));
+                raw.key.iter().for_each(|topic| op.action.prefix_with_topic(topic));
             }
         }
         Ok(read)
     }
 
-    fn kafka(&self, op: &RawOp<'_>) -> Result<KafkaOp, String> {
+    fn parse_kafka_op(&self, op: &RawOp<'_>) -> Result<KafkaOp, String> {
         let action = match op.f {
             "send" => {
-                let [partition, value] = self.arguments(op)?;
+                let [partition, value] = self.exact_arguments(op)?;
                 // Clients report -1 or -1001 when the broker returned no offset, as with acks=0.
-                let none = op.out.is_null() || op.out.as_i64().is_some_and(|offset| offset < 0);
+                let none =
+                    op.output.is_null() || op.output.as_i64().is_some_and(|offset| offset < 0);
                 let has_offset = op.is_ok() && !none;
-                let offset = has_offset.then(|| offset(op.out)).transpose()?;
-                kafka::Action::Send(partition_name(partition)?, Datum::of(value), offset)
+                let offset = has_offset.then(|| parse_offset(op.output)).transpose()?;
+                kafka::Action::Send(parse_partition_name(partition)?, Datum::of(value), offset)
             }
             "poll" => {
-                self.arguments::<0>(op)?;
-                kafka::Action::Poll(if op.is_ok() { records(op)? } else { Vec::new() })
+                self.exact_arguments::<0>(op)?;
+                kafka::Action::Poll(if op.is_ok() { parse_polled_records(op)? } else { Vec::new() })
             }
-            other => return self.unknown(other),
+            other => return self.unknown_op_error(other),
         };
         Ok(op.as_op(action))
     }
 }
 
-fn partition_name(value: &Value) -> Result<String, String> {
+fn parse_partition_name(value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(n) => Ok(n.to_string()),
@@ -390,22 +394,22 @@ fn partition_name(value: &Value) -> Result<String, String> {
 }
 
 /// Parses a non-negative integer offset.
-fn offset(value: &Value) -> Result<i64, String> {
+fn parse_offset(value: &Value) -> Result<i64, String> {
     let offset = value.as_i64().filter(|offset| *offset >= 0);
     offset
         .ok_or(format!("invalid offset {value}; expected a non-negative integer, or null for none"))
 }
 
-fn records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, String> {
+fn parse_polled_records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, String> {
     let wrong = || "a poll must return a list of [partition, offset, value]".to_string();
-    match op.out {
+    match op.output {
         Value::Null => Ok(Vec::new()),
         Value::Array(records) => {
             let record = |record: &Value| {
                 let Some([partition, at, value]) = record.as_array().map(Vec::as_slice) else {
                     return Err(wrong());
                 };
-                Ok((partition_name(partition)?, offset(at)?, Datum::of(value)))
+                Ok((parse_partition_name(partition)?, parse_offset(at)?, Datum::of(value)))
             };
             records.iter().map(record).collect()
         }

@@ -24,12 +24,20 @@ mod recording;
 mod report;
 mod view;
 
-pub use counts::Counts;
+pub use counts::CheckedOpCounts;
 pub use dialect::{Dialect, Sniffer};
-pub use edn::{brief, value};
-pub use entry::{Entry, Kind};
+pub use edn::{abbreviated_edn, value};
+pub use entry::{JepsenEvent, JepsenEventType};
 pub use jsonl::{Line, line};
 pub use options::{Consistency, Model, Options};
-pub use picture::{Bar, picture, round, tame};
+pub use picture::{Bar, anomaly_bars, escape_and_truncate, render_diagram};
 pub use recording::Recording;
 pub use report::{Report, Violation};
+
+// Released names.
+#[doc(hidden)]
+pub use self::anomaly_bars as round;
+#[doc(hidden)]
+pub use self::escape_and_truncate as tame;
+#[doc(hidden)]
+pub use self::render_diagram as picture;

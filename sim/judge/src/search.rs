@@ -26,380 +26,398 @@
 mod growth;
 mod waiting;
 
-use crate::datum::{Shape, State, mix};
-use crate::plan::{Kind, Plan};
+use crate::datum::{HashedValue, ValueShape, mix_hash};
+use crate::plan::{SearchPlan, TaskKind};
 use crate::tried::VisitedSet;
 
 /// How the search orders and prunes candidates.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Strategy {
+pub(crate) enum SearchStrategy {
     /// Tries candidates in order of their returns.
     EarliestReturn,
     /// First tries candidates that produce a pending read's result, or a prefix of it.
     ReadGuided,
     /// Prunes as if no operation excluded a value. Failing to find an order is therefore
     /// inconclusive.
-    Incomplete,
+    AggressivePruning,
 }
 
 /// The fixed cost of a node, on top of list visits. It bounds the size of the visited set.
 const NODE_COST: u64 = 16;
 
 /// The sentinel entry of the circular list.
-const HEAD: u32 = 0;
+const SENTINEL_ENTRY: u32 = 0;
 
-struct Frame {
+struct SearchFrame {
     /// The number of tasks linearized before this node's task.
-    before: usize,
+    trail_len_before: usize,
     /// The number of tasks linearized, including those that need no choice.
-    after: usize,
-    state: State,
-    class: u32,
-    /// The next candidate to try. The range ends at `end`.
-    next: usize,
-    end: usize,
-    first_read: usize,
+    trail_len_after: usize,
+    state: HashedValue,
+    value_class: u32,
+    /// The next candidate to try. The range ends at `candidates_end`.
+    next_candidate: usize,
+    candidates_end: usize,
+    first_remaining_read: usize,
     /// The index of the node's first candidate.
-    begin: usize,
+    candidates_start: usize,
 }
 
 enum NodeOutcome {
-    Done,
+    Solved,
     DeadEnd,
-    Node,
+    Expanded,
 }
 
-pub(crate) struct Search<'a> {
-    plan: &'a Plan,
-    next: Vec<u32>,
-    prev: Vec<u32>,
+pub(crate) struct LinearizationSearch<'a> {
+    plan: &'a SearchPlan,
+    next_entry: Vec<u32>,
+    prev_entry: Vec<u32>,
     /// Per entry: its task, and whether it is a call.
-    entries: Vec<(u32, bool)>,
-    call: Vec<u32>,
-    ret: Vec<u32>,
+    list_entries: Vec<(u32, bool)>,
+    call_entry: Vec<u32>,
+    return_entry: Vec<u32>,
     /// Per task: the call entries that join the list once it is done. Empty without program order.
-    waiting: Vec<Vec<u32>>,
-    done: Vec<bool>,
-    trail: Vec<u32>,
+    waiting_successors: Vec<Vec<u32>>,
+    is_linearized: Vec<bool>,
+    linearized_trail: Vec<u32>,
     linearized_hash: u128,
-    need: Vec<u32>,
-    want: Vec<u32>,
-    make: Vec<u32>,
+    needed_by: Vec<u32>,
+    wanted_by: Vec<u32>,
+    produced_by: Vec<u32>,
     excluded_by: Vec<u32>,
     /// The number of remaining tasks that exclude a value.
-    excluding_tasks: usize,
-    strategy: Strategy,
+    excluding_task_count: usize,
+    strategy: SearchStrategy,
     /// Per path (a read's result): the number of remaining writes that produce a prefix of it.
-    prefix_writes: Vec<u32>,
+    prefix_writes_per_path: Vec<u32>,
     /// Per path: the number of remaining reads that returned it.
-    readers: Vec<u32>,
+    reads_per_path: Vec<u32>,
     /// Per effect: the number of remaining tasks that have it.
-    supply: Vec<u32>,
+    tasks_per_effect: Vec<u32>,
     /// Scratch space: which lengths of a value are reachable.
-    lengths: Vec<bool>,
+    reachable_lengths: Vec<bool>,
     /// The number of remaining required tasks whose response must be checked.
     unchecked_responses: usize,
     /// The number of remaining reads and compare-and-sets.
-    observers: usize,
+    remaining_observers: usize,
     /// All reads before this index are linearized.
-    first_read: usize,
+    first_remaining_read: usize,
     candidates: Vec<u32>,
     /// Per effect: the last node that saw it, and its candidate index there.
-    seen_effect: Vec<(u64, usize)>,
-    node: u64,
+    candidate_by_effect: Vec<(u64, usize)>,
+    node_count: u64,
     /// List visits not yet charged to the budget.
-    cost: u64,
+    uncharged_cost: u64,
     visited: VisitedSet,
     /// All operations that returned before this position can be linearized.
-    pub(crate) reached: i64,
+    pub(crate) furthest_position: i64,
 }
 
-impl<'a> Search<'a> {
-    pub(crate) fn new(plan: &'a Plan, strategy: Strategy) -> Search<'a> {
+impl<'a> LinearizationSearch<'a> {
+    pub(crate) fn new(plan: &'a SearchPlan, strategy: SearchStrategy) -> LinearizationSearch<'a> {
         let n = plan.tasks.len();
         let mut events: Vec<(i64, bool, u32)> = Vec::with_capacity(2 * n);
         for (i, task) in plan.tasks.iter().enumerate() {
             events.push((task.call, false, i as u32));
-            if task.required {
+            if task.is_required {
                 events.push((task.ret, true, i as u32));
             }
         }
         events.sort_unstable();
         let count = events.len() as u32;
-        let mut entries = vec![(u32::MAX, false)];
-        let mut call = vec![HEAD; n];
-        let mut ret = vec![HEAD; n];
+        let mut list_entries = vec![(u32::MAX, false)];
+        let mut call_entry = vec![SENTINEL_ENTRY; n];
+        let mut return_entry = vec![SENTINEL_ENTRY; n];
         for (at, (_, returns, task)) in (1..).zip(&events) {
-            entries.push((*task, !returns));
-            let place = if *returns { &mut ret } else { &mut call };
+            list_entries.push((*task, !returns));
+            let place = if *returns { &mut return_entry } else { &mut call_entry };
             place[*task as usize] = at;
         }
-        let mut search = Search {
+        let mut search = LinearizationSearch {
             plan,
-            next: (1..=count).chain([HEAD]).collect(),
-            prev: [count].into_iter().chain(0..count).collect(),
-            entries,
-            call,
-            ret,
-            waiting: Vec::new(),
-            done: vec![false; n],
-            trail: Vec::with_capacity(n),
+            next_entry: (1..=count).chain([SENTINEL_ENTRY]).collect(),
+            prev_entry: [count].into_iter().chain(0..count).collect(),
+            list_entries,
+            call_entry,
+            return_entry,
+            waiting_successors: Vec::new(),
+            is_linearized: vec![false; n],
+            linearized_trail: Vec::with_capacity(n),
             linearized_hash: 0,
-            need: vec![0; plan.classes],
-            want: vec![0; plan.classes],
-            make: vec![0; plan.classes],
-            excluded_by: vec![0; plan.classes],
-            excluding_tasks: 0,
+            needed_by: vec![0; plan.value_class_count],
+            wanted_by: vec![0; plan.value_class_count],
+            produced_by: vec![0; plan.value_class_count],
+            excluded_by: vec![0; plan.value_class_count],
+            excluding_task_count: 0,
             strategy,
-            prefix_writes: vec![0; plan.paths.len()],
-            readers: vec![0; plan.paths.len()],
-            supply: vec![0; plan.effects],
-            lengths: Vec::new(),
+            prefix_writes_per_path: vec![0; plan.append_paths.len()],
+            reads_per_path: vec![0; plan.append_paths.len()],
+            tasks_per_effect: vec![0; plan.effect_count],
+            reachable_lengths: Vec::new(),
             unchecked_responses: 0,
-            observers: 0,
-            first_read: 0,
+            remaining_observers: 0,
+            first_remaining_read: 0,
             candidates: Vec::new(),
-            seen_effect: vec![(0, 0); plan.effects + 1],
-            node: 0,
-            cost: 0,
+            candidate_by_effect: vec![(0, 0); plan.effect_count + 1],
+            node_count: 0,
+            uncharged_cost: 0,
             visited: VisitedSet::default(),
-            reached: i64::MIN,
+            furthest_position: i64::MIN,
         };
-        (0..n).for_each(|task| search.count(task, 1));
-        search.hide_waiting();
+        (0..n).for_each(|task| search.update_counters(task, 1));
+        search.unlink_waiting_tasks();
         search
     }
 
     /// Adds a task to the counters (`by` = 1) or removes it (`by` = -1).
-    fn count(&mut self, task: usize, by: i32) {
+    fn update_counters(&mut self, task: usize, by: i32) {
         let task = &self.plan.tasks[task];
         let add = |n: &mut u32| *n = n.wrapping_add_signed(by);
-        task.needs.iter().for_each(|c| add(&mut self.need[*c as usize]));
-        task.wants.iter().for_each(|c| add(&mut self.want[*c as usize]));
-        task.produces.iter().for_each(|c| add(&mut self.make[*c as usize]));
-        if let Some(c) = task.avoids {
+        task.needed_class.iter().for_each(|c| add(&mut self.needed_by[*c as usize]));
+        task.wanted_class.iter().for_each(|c| add(&mut self.wanted_by[*c as usize]));
+        task.produced_class.iter().for_each(|c| add(&mut self.produced_by[*c as usize]));
+        if let Some(c) = task.excluded_class {
             add(&mut self.excluded_by[c as usize]);
-            self.excluding_tasks = self.excluding_tasks.wrapping_add_signed(by as isize);
+            self.excluding_task_count = self.excluding_task_count.wrapping_add_signed(by as isize);
         }
-        task.prefix_of.iter().for_each(|p| add(&mut self.prefix_writes[*p as usize]));
-        if self.plan.has_appends && matches!(task.kind, Kind::Read(_)) {
-            add(&mut self.readers[task.path as usize]);
+        task.prefix_of_paths
+            .iter()
+            .for_each(|p| add(&mut self.prefix_writes_per_path[*p as usize]));
+        if self.plan.has_appends && matches!(task.kind, TaskKind::Read(_)) {
+            add(&mut self.reads_per_path[task.path_index as usize]);
         }
-        add(&mut self.supply[task.effect as usize]);
+        add(&mut self.tasks_per_effect[task.effect_id as usize]);
         let one = by as isize;
         if task.has_result {
             self.unchecked_responses = self.unchecked_responses.wrapping_add_signed(one);
         }
-        if matches!(task.kind, Kind::Read(_) | Kind::Cas { .. }) {
-            self.observers = self.observers.wrapping_add_signed(one);
+        if matches!(task.kind, TaskKind::Read(_) | TaskKind::Cas { .. }) {
+            self.remaining_observers = self.remaining_observers.wrapping_add_signed(one);
         }
     }
 
-    fn unlink(&mut self, entry: u32) {
-        let prev = self.prev[entry as usize];
-        let next = self.next[entry as usize];
-        self.next[prev as usize] = next;
-        self.prev[next as usize] = prev;
+    fn unlink_entry(&mut self, entry: u32) {
+        let prev = self.prev_entry[entry as usize];
+        let next = self.next_entry[entry as usize];
+        self.next_entry[prev as usize] = next;
+        self.prev_entry[next as usize] = prev;
     }
 
-    fn relink(&mut self, entry: u32) {
-        let prev = self.prev[entry as usize];
-        let next = self.next[entry as usize];
-        self.next[prev as usize] = entry;
-        self.prev[next as usize] = entry;
+    fn relink_entry(&mut self, entry: u32) {
+        let prev = self.prev_entry[entry as usize];
+        let next = self.next_entry[entry as usize];
+        self.next_entry[prev as usize] = entry;
+        self.prev_entry[next as usize] = entry;
     }
 
     /// Linearizes `task` next and removes it from the list.
-    fn lift(&mut self, task: u32) {
+    fn linearize_task(&mut self, task: u32) {
         let i = task as usize;
-        self.release_waiting(i);
-        self.unlink(self.call[i]);
-        if self.ret[i] != HEAD {
-            self.unlink(self.ret[i]);
+        self.release_successors(i);
+        self.unlink_entry(self.call_entry[i]);
+        if self.return_entry[i] != SENTINEL_ENTRY {
+            self.unlink_entry(self.return_entry[i]);
         }
-        self.done[i] = true;
-        self.linearized_hash ^= self.plan.tasks[i].bits;
-        self.trail.push(task);
-        self.count(i, -1);
+        self.is_linearized[i] = true;
+        self.linearized_hash ^= self.plan.tasks[i].zobrist_key;
+        self.linearized_trail.push(task);
+        self.update_counters(i, -1);
     }
 
     /// Backtracks until only the first `len` tasks are linearized.
-    fn undo(&mut self, len: usize) {
-        while self.trail.len() > len {
-            let task = self.trail.pop().expect("the trail is longer than `len`");
+    fn backtrack_to(&mut self, len: usize) {
+        while self.linearized_trail.len() > len {
+            let task = self.linearized_trail.pop().expect("the trail is longer than `len`");
             let i = task as usize;
-            if self.ret[i] != HEAD {
-                self.relink(self.ret[i]);
+            if self.return_entry[i] != SENTINEL_ENTRY {
+                self.relink_entry(self.return_entry[i]);
             }
-            self.relink(self.call[i]);
-            self.recall_waiting(i);
-            self.done[i] = false;
-            self.linearized_hash ^= self.plan.tasks[i].bits;
-            self.count(i, 1);
+            self.relink_entry(self.call_entry[i]);
+            self.unlink_successors(i);
+            self.is_linearized[i] = false;
+            self.linearized_hash ^= self.plan.tasks[i].zobrist_key;
+            self.update_counters(i, 1);
         }
     }
 
     /// Returns whether a linearization exists, or `None` if the budget runs out.
     pub(crate) fn run(&mut self, budget: &mut u64) -> Option<bool> {
         let mut frames = Vec::new();
-        match self.enter(&mut frames, 0, (self.plan.init, self.plan.init_class), budget)? {
-            NodeOutcome::Done => return Some(true),
+        match self.enter_node(
+            &mut frames,
+            0,
+            (self.plan.init_state, self.plan.init_value_class),
+            budget,
+        )? {
+            NodeOutcome::Solved => return Some(true),
             NodeOutcome::DeadEnd => return Some(false),
-            NodeOutcome::Node => {}
+            NodeOutcome::Expanded => {}
         }
         loop {
             let Some(frame) = frames.last_mut() else { return Some(false) };
-            self.first_read = frame.first_read;
-            if frame.next == frame.end {
-                self.undo(frame.before);
-                self.candidates.truncate(frame.begin);
+            self.first_remaining_read = frame.first_remaining_read;
+            if frame.next_candidate == frame.candidates_end {
+                self.backtrack_to(frame.trail_len_before);
+                self.candidates.truncate(frame.candidates_start);
                 frames.pop();
                 continue;
             }
-            let task = self.candidates[frame.next];
-            frame.next += 1;
-            let after = frame.after;
+            let task = self.candidates[frame.next_candidate];
+            frame.next_candidate += 1;
+            let after = frame.trail_len_after;
             let state = frame.state;
-            let class = frame.class;
-            self.undo(after);
-            let next_state = self.applied(task, state, class);
-            self.lift(task);
-            if let NodeOutcome::Done = self.enter(&mut frames, after, next_state, budget)? {
+            let class = frame.value_class;
+            self.backtrack_to(after);
+            let next_state = self.state_after_task(task, state, class);
+            self.linearize_task(task);
+            if let NodeOutcome::Solved = self.enter_node(&mut frames, after, next_state, budget)? {
                 return Some(true);
             }
         }
     }
 
     /// Returns the state and value class after applying the candidate `task`.
-    fn applied(&self, task: u32, state: State, class: u32) -> (State, u32) {
+    fn state_after_task(&self, task: u32, state: HashedValue, class: u32) -> (HashedValue, u32) {
         let task = &self.plan.tasks[task as usize];
-        let made = task.produces.unwrap_or(class);
+        let made = task.produced_class.unwrap_or(class);
         match &task.kind {
-            Kind::Write(value) => (*value, made),
-            Kind::Append { item, state: own, .. } => {
-                (state.with(item, *own, self.plan.lists), class)
+            TaskKind::Write(value) => (*value, made),
+            TaskKind::Append { item, item_state: own, .. } => {
+                (state.appended(item, *own, self.plan.uses_lists), class)
             }
-            Kind::Cas { old, new, done } if *old == state && *done != Some(false) => (*new, made),
-            Kind::Cas { .. } | Kind::Read(_) => (state, class),
+            TaskKind::Cas { old, new, succeeded: done }
+                if *old == state && *done != Some(false) =>
+            {
+                (*new, made)
+            }
+            TaskKind::Cas { .. } | TaskKind::Read(_) => (state, class),
         }
     }
 
     /// Enters a node: linearizes the tasks that need no choice and collects the candidates.
-    fn enter(
+    fn enter_node(
         &mut self,
-        frames: &mut Vec<Frame>,
-        before: usize,
-        (state, class): (State, u32),
+        frames: &mut Vec<SearchFrame>,
+        trail_len_before: usize,
+        (state, value_class): (HashedValue, u32),
         budget: &mut u64,
     ) -> Option<NodeOutcome> {
         let first_return = self.linearize_read_only(state);
-        *budget = budget.checked_sub(NODE_COST + std::mem::take(&mut self.cost))?;
-        self.reached = self.reached.max(first_return);
+        *budget = budget.checked_sub(NODE_COST + std::mem::take(&mut self.uncharged_cost))?;
+        self.furthest_position = self.furthest_position.max(first_return);
         if self.unchecked_responses == 0 {
-            return Some(NodeOutcome::Done);
+            return Some(NodeOutcome::Solved);
         }
-        let wanted = self.wanted(state, class);
+        let wanted = self.is_value_wanted(state, value_class);
         // While a value is excluded, an unread write may still be needed to overwrite it later.
         if !wanted
             && (self.plan.has_appends
-                || self.excluding_tasks == 0
-                || self.strategy == Strategy::Incomplete)
+                || self.excluding_task_count == 0
+                || self.strategy == SearchStrategy::AggressivePruning)
         {
             self.prune_alternatives(frames);
         }
         if self.plan.has_appends && !self.reads_are_satisfiable(state) {
             return Some(NodeOutcome::DeadEnd);
         }
-        if !self.visited.add(self.linearized_hash ^ self.key(state, wanted)) {
+        if !self.visited.insert(self.linearized_hash ^ self.visited_key(state, wanted)) {
             return Some(NodeOutcome::DeadEnd);
         }
-        let begin = self.candidates.len();
-        self.collect_candidates(state, class);
-        if self.candidates.len() == begin {
+        let candidates_start = self.candidates.len();
+        self.collect_candidates(state, value_class);
+        if self.candidates.len() == candidates_start {
             return Some(NodeOutcome::DeadEnd);
         }
         let tasks = &self.plan.tasks;
         let mut candidates = std::mem::take(&mut self.candidates);
-        if self.strategy == Strategy::ReadGuided {
-            let pending = self.pending();
-            self.cost += (pending.len() * (candidates.len() - begin)) as u64;
-            candidates[begin..].sort_by_cached_key(|t| {
-                let next_state = self.applied(*t, state, class).0;
-                (self.rank(&pending, next_state), tasks[*t as usize].ret, *t)
+        if self.strategy == SearchStrategy::ReadGuided {
+            let pending = self.pending_read_paths();
+            self.uncharged_cost += (pending.len() * (candidates.len() - candidates_start)) as u64;
+            candidates[candidates_start..].sort_by_cached_key(|t| {
+                let next_state = self.state_after_task(*t, state, value_class).0;
+                (self.rank_by_pending_reads(&pending, next_state), tasks[*t as usize].ret, *t)
             });
         } else {
-            candidates[begin..].sort_by_key(|t| (tasks[*t as usize].ret, *t));
+            candidates[candidates_start..].sort_by_key(|t| (tasks[*t as usize].ret, *t));
         }
         self.candidates = candidates;
-        let after = self.trail.len();
-        let end = self.candidates.len();
-        let first = self.first_read;
-        frames.push(Frame {
-            before,
-            after,
+        let trail_len_after = self.linearized_trail.len();
+        let candidates_end = self.candidates.len();
+        let first = self.first_remaining_read;
+        frames.push(SearchFrame {
+            trail_len_before,
+            trail_len_after,
             state,
-            class,
-            next: begin,
-            end,
-            first_read: first,
-            begin,
+            value_class,
+            next_candidate: candidates_start,
+            candidates_end,
+            first_remaining_read: first,
+            candidates_start,
         });
-        Some(NodeOutcome::Node)
+        Some(NodeOutcome::Expanded)
     }
 
     /// Returns the state's key for the visited set. All unwanted states share one key. If no
     /// observers remain, only the length matters.
-    fn key(&self, state: State, wanted: bool) -> u128 {
+    fn visited_key(&self, state: HashedValue, wanted: bool) -> u128 {
         match wanted {
             false => 0,
-            true if self.plan.has_appends && self.observers == 0 => mix(0, state.len),
-            true => mix(mix(state.hash, state.len), 7),
+            true if self.plan.has_appends && self.remaining_observers == 0 => {
+                mix_hash(0, state.len)
+            }
+            true => mix_hash(mix_hash(state.hash, state.len), 7),
         }
     }
 
     /// Whether a remaining task could use this value or an extension of it. Returns true if unsure.
-    fn wanted(&mut self, state: State, class: u32) -> bool {
+    fn is_value_wanted(&mut self, state: HashedValue, class: u32) -> bool {
         if !self.plan.has_appends {
             return !self.is_unobserved(class);
         }
-        if !self.plan.mixed {
+        if !self.plan.mixes_appends_and_writes {
             return true;
         }
-        self.cost += 1 + self.plan.paths.len() as u64 / 2;
-        let paths = self.plan.paths.iter().zip(&self.readers);
+        self.uncharged_cost += 1 + self.plan.append_paths.len() as u64 / 2;
+        let paths = self.plan.append_paths.iter().zip(&self.reads_per_path);
         paths.into_iter().any(|(path, readers)| *readers > 0 && path.is_reachable_from(state))
     }
 
     /// Whether no remaining task wants or excludes this value class.
     fn is_unobserved(&self, class: u32) -> bool {
-        self.want[class as usize] == 0 && self.excluded_by[class as usize] == 0
+        self.wanted_by[class as usize] == 0 && self.excluded_by[class as usize] == 0
     }
 
     /// Whether no remaining task could use the value that `task` wrote.
     fn is_output_unused(&self, task: u32) -> bool {
         let task = &self.plan.tasks[task as usize];
         match self.plan.has_appends {
-            false => task.produces.is_none_or(|made| self.want[made as usize] == 0),
-            true => task.used.iter().all(|path| self.readers[*path as usize] == 0),
+            false => task.produced_class.is_none_or(|made| self.wanted_by[made as usize] == 0),
+            true => task.used_by_paths.iter().all(|path| self.reads_per_path[*path as usize] == 0),
         }
     }
 
     /// Prunes alternatives when the current value is unwanted. If an ancestor node's value and
     /// everything written since are also unwanted, the tasks since that node can come first in any
     /// valid order. The other choices of that node and its descendants can then do no better.
-    fn prune_alternatives(&mut self, frames: &mut [Frame]) {
-        let mut top = self.trail.len();
+    fn prune_alternatives(&mut self, frames: &mut [SearchFrame]) {
+        let mut top = self.linearized_trail.len();
         for i in (0..frames.len()).rev() {
-            let Frame { after, state, class, .. } = frames[i];
-            if !self.trail[after..top].iter().all(|task| self.is_output_unused(*task)) {
+            let SearchFrame { trail_len_after, state, value_class, .. } = frames[i];
+            if !self.linearized_trail[trail_len_after..top]
+                .iter()
+                .all(|task| self.is_output_unused(*task))
+            {
                 return;
             }
-            top = after;
-            self.cost += 1;
-            if !self.wanted(state, class) {
-                let open = |frame: &Frame| frame.next < frame.end;
+            top = trail_len_after;
+            self.uncharged_cost += 1;
+            if !self.is_value_wanted(state, value_class) {
+                let open = |frame: &SearchFrame| frame.next_candidate < frame.candidates_end;
                 let above = frames[..i].last().is_some_and(open);
-                frames[i..].iter_mut().for_each(|frame| frame.next = frame.end);
+                frames[i..]
+                    .iter_mut()
+                    .for_each(|frame| frame.next_candidate = frame.candidates_end);
                 if !above {
                     return;
                 }
@@ -409,70 +427,74 @@ impl<'a> Search<'a> {
 
     /// Linearizes all eligible tasks that leave the state unchanged. Returns the position of the
     /// first remaining return.
-    fn linearize_read_only(&mut self, state: State) -> i64 {
+    fn linearize_read_only(&mut self, state: HashedValue) -> i64 {
         loop {
-            let mut entry = self.next[HEAD as usize];
-            let before = self.trail.len();
-            while entry != HEAD {
-                let (task, calls) = self.entries[entry as usize];
+            let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
+            let before = self.linearized_trail.len();
+            while entry != SENTINEL_ENTRY {
+                let (task, calls) = self.list_entries[entry as usize];
                 if !calls {
                     break;
                 }
                 let fits = match &self.plan.tasks[task as usize].kind {
-                    Kind::Read(found) => *found == state,
-                    Kind::Cas { old, new, done: Some(true) } => *old == state && *new == state,
-                    Kind::Cas { old, done: Some(false), .. } => *old != state,
+                    TaskKind::Read(found) => *found == state,
+                    TaskKind::Cas { old, new, succeeded: Some(true) } => {
+                        *old == state && *new == state
+                    }
+                    TaskKind::Cas { old, succeeded: Some(false), .. } => *old != state,
                     _ => false,
                 };
-                self.cost += 1;
+                self.uncharged_cost += 1;
                 // A lifted entry keeps its `next` link.
-                if fits && self.is_ready(task) {
-                    self.lift(task);
+                if fits && self.is_predecessor_done(task) {
+                    self.linearize_task(task);
                 }
-                entry = self.next[entry as usize];
+                entry = self.next_entry[entry as usize];
             }
-            if self.trail.len() == before {
-                let (task, _) = self.entries[entry as usize];
+            if self.linearized_trail.len() == before {
+                let (task, _) = self.list_entries[entry as usize];
                 return self.plan.tasks.get(task as usize).map_or(i64::MAX, |t| t.ret);
             }
         }
     }
 
     /// Appends the tasks that can be linearized next to `candidates`.
-    fn collect_candidates(&mut self, state: State, class: u32) {
-        self.node += 1;
-        let mut entry = self.next[HEAD as usize];
+    fn collect_candidates(&mut self, state: HashedValue, class: u32) {
+        self.node_count += 1;
+        let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
         let mut spare = false;
-        while entry != HEAD {
-            let (task, calls) = self.entries[entry as usize];
+        while entry != SENTINEL_ENTRY {
+            let (task, calls) = self.list_entries[entry as usize];
             if !calls {
                 break;
             }
-            self.cost += 1;
-            entry = self.next[entry as usize];
-            if !self.is_ready(task) || !self.is_candidate(task, state, class) {
+            self.uncharged_cost += 1;
+            entry = self.next_entry[entry as usize];
+            if !self.is_predecessor_done(task) || !self.is_candidate(task, state, class) {
                 continue;
             }
             let t = &self.plan.tasks[task as usize];
             // A task with successors is not interchangeable with another of the same effect.
-            if t.precedes {
+            if t.has_successor {
                 self.candidates.push(task);
                 continue;
             }
             // Once no observers remain, indeterminate appends are interchangeable.
-            let first = self.observers == 0 && !t.required;
-            if first && matches!(t.kind, Kind::Append { .. }) && std::mem::replace(&mut spare, true)
+            let first = self.remaining_observers == 0 && !t.is_required;
+            if first
+                && matches!(t.kind, TaskKind::Append { .. })
+                && std::mem::replace(&mut spare, true)
             {
                 continue;
             }
             // Writes of values that no task distinguishes count as one effect.
             let unobserved = !self.plan.has_appends
-                && matches!(t.kind, Kind::Write(_))
-                && t.produces.is_some_and(|made| self.is_unobserved(made));
-            let effect = if unobserved { self.plan.effects } else { t.effect as usize };
-            let seen = &mut self.seen_effect[effect];
-            if seen.0 != self.node {
-                *seen = (self.node, self.candidates.len());
+                && matches!(t.kind, TaskKind::Write(_))
+                && t.produced_class.is_some_and(|made| self.is_unobserved(made));
+            let effect = if unobserved { self.plan.effect_count } else { t.effect_id as usize };
+            let seen = &mut self.candidate_by_effect[effect];
+            if seen.0 != self.node_count {
+                *seen = (self.node_count, self.candidates.len());
                 self.candidates.push(task);
             } else if t.ret < self.plan.tasks[self.candidates[seen.1] as usize].ret {
                 self.candidates[seen.1] = task;
@@ -480,54 +502,55 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn is_candidate(&self, task: u32, state: State, class: u32) -> bool {
+    fn is_candidate(&self, task: u32, state: HashedValue, class: u32) -> bool {
         let t = &self.plan.tasks[task as usize];
         let changes_value = match &t.kind {
-            Kind::Read(_) => return false,
-            Kind::Write(value) => *value != state,
-            Kind::Append { at, .. } => {
-                let position_matches = match self.plan.positions.get(&state.len) {
-                    Some(_) if *at == Some(state.len) => true,
-                    Some(_) => at.is_none() && !self.is_position_reserved(state.len),
-                    None => at.is_none(),
+            TaskKind::Read(_) => return false,
+            TaskKind::Write(value) => *value != state,
+            TaskKind::Append { returned_position, .. } => {
+                let position_matches = match self.plan.appends_per_position.get(&state.len) {
+                    Some(_) if *returned_position == Some(state.len) => true,
+                    Some(_) => returned_position.is_none() && !self.is_position_reserved(state.len),
+                    None => returned_position.is_none(),
                 };
-                return position_matches && (state.shape != Shape::Scalar || at.is_none());
+                return position_matches
+                    && (state.shape != ValueShape::Scalar || returned_position.is_none());
             }
-            Kind::Cas { old, done: Some(true), .. } if *old != state => return false,
-            Kind::Cas { done: Some(false), .. } => return false,
-            Kind::Cas { old, new, .. } => *old == state && *new != state,
+            TaskKind::Cas { old, succeeded: Some(true), .. } if *old != state => return false,
+            TaskKind::Cas { succeeded: Some(false), .. } => return false,
+            TaskKind::Cas { old, new, .. } => *old == state && *new != state,
         };
         if !changes_value {
-            return t.required;
+            return t.is_required;
         }
         if self.plan.has_appends {
             return true;
         }
-        let useless = !t.required
+        let useless = !t.is_required
             && self.excluded_by[class as usize] == 0
-            && t.produces.is_some_and(|made| self.want[made as usize] == 0);
+            && t.produced_class.is_some_and(|made| self.wanted_by[made as usize] == 0);
         let class = class as usize;
         let own = |of: Option<u32>| u32::from(of == Some(class as u32));
-        let needed = self.need[class] - own(t.needs);
-        let made = self.make[class] - own(t.produces);
+        let needed = self.needed_by[class] - own(t.needed_class);
+        let made = self.produced_by[class] - own(t.produced_class);
         !useless && (needed == 0 || made > 0)
     }
 
     /// Whether a remaining append returned this position.
     fn is_position_reserved(&self, position: u64) -> bool {
-        let position_matches =
-            |kind: &Kind| matches!(kind, Kind::Append { at: Some(at), .. } if *at == position);
-        let tasks = self.plan.tasks.iter().zip(&self.done);
+        let position_matches = |kind: &TaskKind| matches!(kind, TaskKind::Append { returned_position: Some(at), .. } if *at == position);
+        let tasks = self.plan.tasks.iter().zip(&self.is_linearized);
         tasks.into_iter().any(|(t, done)| !done && position_matches(&t.kind))
     }
 
     /// Returns a full linearization. Valid once no remaining response needs checking.
-    pub(crate) fn order(&self) -> Vec<usize> {
+    pub(crate) fn full_linearization(&self) -> Vec<usize> {
         let tasks = &self.plan.tasks;
-        let left = tasks.iter().zip(&self.done).filter(|(t, done)| t.required && !*done);
-        let mut left: Vec<(i64, usize)> = left.map(|(t, _)| (t.call, t.source)).collect();
+        let left =
+            tasks.iter().zip(&self.is_linearized).filter(|(t, done)| t.is_required && !*done);
+        let mut left: Vec<(i64, usize)> = left.map(|(t, _)| (t.call, t.op_index)).collect();
         left.sort_unstable();
-        let done = self.trail.iter().map(|t| tasks[*t as usize].source);
+        let done = self.linearized_trail.iter().map(|t| tasks[*t as usize].op_index);
         done.chain(left.into_iter().map(|(_, source)| source)).collect()
     }
 }

@@ -11,24 +11,24 @@ pub(crate) struct VisitedSet {
 }
 
 /// The maximum size of the table.
-const MAX_SLOTS: usize = 1 << 25;
+const MAX_VISITED_SLOTS: usize = 1 << 25;
 
 impl VisitedSet {
     /// Inserts the key and returns whether it is new.
-    pub(crate) fn add(&mut self, key: u128) -> bool {
+    pub(crate) fn insert(&mut self, key: u128) -> bool {
         let key = key.max(1);
         if self.len * 2 >= self.slots.len() {
-            if self.slots.len() == MAX_SLOTS {
-                return self.slots[self.slot(key)] == 0;
+            if self.slots.len() == MAX_VISITED_SLOTS {
+                return self.slots[self.find_slot(key)] == 0;
             }
             let old = std::mem::take(&mut self.slots);
             self.slots = vec![0; (old.len() * 2).max(64)];
             old.into_iter().filter(|key| *key != 0).for_each(|key| {
-                let slot = self.slot(key);
+                let slot = self.find_slot(key);
                 self.slots[slot] = key;
             });
         }
-        let slot = self.slot(key);
+        let slot = self.find_slot(key);
         let new = self.slots[slot] == 0;
         self.slots[slot] = key;
         self.len += usize::from(new);
@@ -36,7 +36,7 @@ impl VisitedSet {
     }
 
     /// Returns the slot that holds the key, or the empty slot where it belongs.
-    fn slot(&self, key: u128) -> usize {
+    fn find_slot(&self, key: u128) -> usize {
         let mask = self.slots.len() - 1;
         let mut slot = (key >> 64) as usize & mask;
         while self.slots[slot] != 0 && self.slots[slot] != key {

@@ -8,70 +8,83 @@
 //!
 //! Budgets count list visits rather than time, so the result is the same on every host.
 
-use crate::history::Part;
-use crate::plan::{Plan, ProgramOrder};
-use crate::search::{Search, Strategy};
+use crate::history::Subhistory;
+use crate::plan::{ProgramOrder, SearchPlan};
+use crate::search::{LinearizationSearch, SearchStrategy};
 
 /// The result of a linearizability search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SearchResult {
     /// A linearization, as the tasks' operation indices.
-    Order(Vec<usize>),
-    /// No linearization exists. All operations that returned before `reached` can be linearized.
-    None { reached: i64 },
+    Linearizable(Vec<usize>),
+    /// No linearization exists. All operations that returned before `furthest_position` can be linearized.
+    NotLinearizable { furthest_position: i64 },
     /// The budget ran out before a verdict.
     BudgetExhausted,
 }
 
 /// Each cheaper search gets the budget divided by this number.
-const BUDGET_DIVISOR: u64 = 4;
+const CHEAP_BUDGET_DIVISOR: u64 = 4;
 
 /// Searches for a linearization and subtracts the cost from `budget`.
-pub(crate) fn search(part: &Part, order: &ProgramOrder, budget: &mut u64) -> SearchResult {
-    let plan = Plan::of(part, order);
-    if let Some(reached) = plan.trivial_violation() {
-        return SearchResult::None { reached };
+pub(crate) fn search_linearization(
+    part: &Subhistory,
+    order: &ProgramOrder,
+    budget: &mut u64,
+) -> SearchResult {
+    let plan = SearchPlan::of(part, order);
+    if let Some(furthest_position) = plan.trivial_violation() {
+        return SearchResult::NotLinearizable { furthest_position };
     }
-    if plan.mixed {
-        return match run_limited(*budget / 2, &plan, Strategy::ReadGuided, budget) {
-            SearchResult::BudgetExhausted => run(&plan, Strategy::EarliestReturn, budget),
+    if plan.mixes_appends_and_writes {
+        return match run_strategy_limited(*budget / 2, &plan, SearchStrategy::ReadGuided, budget) {
+            SearchResult::BudgetExhausted => {
+                run_strategy(&plan, SearchStrategy::EarliestReturn, budget)
+            }
             found => found,
         };
     }
-    if plan.has_appends || plan.tasks.iter().all(|task| task.avoids.is_none()) {
-        return run(&plan, Strategy::EarliestReturn, budget);
+    if plan.has_appends || plan.tasks.iter().all(|task| task.excluded_class.is_none()) {
+        return run_strategy(&plan, SearchStrategy::EarliestReturn, budget);
     }
-    let each = *budget / BUDGET_DIVISOR;
-    let relaxed = Plan::relaxed(part, order);
+    let each = *budget / CHEAP_BUDGET_DIVISOR;
+    let relaxed = SearchPlan::relaxed(part, order);
     let impossible = match relaxed.trivial_violation() {
         Some(_) => true,
         None => matches!(
-            run_limited(each, &relaxed, Strategy::EarliestReturn, budget),
-            SearchResult::None { .. }
+            run_strategy_limited(each, &relaxed, SearchStrategy::EarliestReturn, budget),
+            SearchResult::NotLinearizable { .. }
         ),
     };
     if impossible {
-        return SearchResult::None { reached: i64::MIN };
+        return SearchResult::NotLinearizable { furthest_position: i64::MIN };
     }
-    match run_limited(each, &plan, Strategy::Incomplete, budget) {
-        SearchResult::Order(order) => SearchResult::Order(order),
-        _ => run(&plan, Strategy::EarliestReturn, budget),
+    match run_strategy_limited(each, &plan, SearchStrategy::AggressivePruning, budget) {
+        SearchResult::Linearizable(order) => SearchResult::Linearizable(order),
+        _ => run_strategy(&plan, SearchStrategy::EarliestReturn, budget),
     }
 }
 
 /// Searches at a cost of at most `limit`, and subtracts the actual cost from `budget`.
-fn run_limited(limit: u64, plan: &Plan, strategy: Strategy, budget: &mut u64) -> SearchResult {
+fn run_strategy_limited(
+    limit: u64,
+    plan: &SearchPlan,
+    strategy: SearchStrategy,
+    budget: &mut u64,
+) -> SearchResult {
     let mut left = limit;
-    let found = run(plan, strategy, &mut left);
+    let found = run_strategy(plan, strategy, &mut left);
     *budget -= limit - left;
     found
 }
 
-fn run(plan: &Plan, strategy: Strategy, budget: &mut u64) -> SearchResult {
-    let mut search = Search::new(plan, strategy);
+fn run_strategy(plan: &SearchPlan, strategy: SearchStrategy, budget: &mut u64) -> SearchResult {
+    let mut search = LinearizationSearch::new(plan, strategy);
     match search.run(budget) {
-        Some(true) => SearchResult::Order(search.order()),
-        Some(false) => SearchResult::None { reached: search.reached },
+        Some(true) => SearchResult::Linearizable(search.full_linearization()),
+        Some(false) => {
+            SearchResult::NotLinearizable { furthest_position: search.furthest_position }
+        }
         None => {
             *budget = 0;
             SearchResult::BudgetExhausted

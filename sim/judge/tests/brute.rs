@@ -6,27 +6,33 @@
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-use crate::generate::{Rng, apply, small};
+use crate::generate::{Rng, apply_op, small_random_history};
 
-type States = BTreeMap<String, Value>;
+type StatesByKey = BTreeMap<String, Value>;
 
 /// Whether the events up to position `last` of a JSONL history are linearizable.
 fn is_linearizable(line: &Value, last: i64) -> bool {
     let called = |op: &&Value| op["status"] != "fail" && op["call"].as_i64().unwrap() <= last;
     let ops: Vec<&Value> = line["ops"].as_array().unwrap().iter().filter(called).collect();
-    permute(line, &ops, last, &mut vec![false; ops.len()], &States::new())
+    any_order_is_valid(line, &ops, last, &mut vec![false; ops.len()], &StatesByKey::new())
 }
 
 /// Returns the position by which the operation must take effect, if any.
-fn end(op: &Value, last: i64) -> Option<i64> {
+fn latest_effect_position(op: &Value, last: i64) -> Option<i64> {
     let ret = op["ret"].as_i64()?;
     (op["status"] == "ok" && ret <= last).then_some(ret)
 }
 
-fn permute(line: &Value, ops: &[&Value], last: i64, done: &mut [bool], states: &States) -> bool {
+fn any_order_is_valid(
+    line: &Value,
+    ops: &[&Value],
+    last: i64,
+    done: &mut [bool],
+    states: &StatesByKey,
+) -> bool {
     let left = |done: &[bool]| (0..ops.len()).filter(|i| !done[*i]).collect::<Vec<usize>>();
     let left = left(done);
-    let due = left.iter().filter_map(|i| end(ops[*i], last)).min();
+    let due = left.iter().filter_map(|i| latest_effect_position(ops[*i], last)).min();
     let Some(due) = due else { return true };
     for i in left {
         if ops[i]["call"].as_i64().unwrap() > due {
@@ -39,9 +45,9 @@ fn permute(line: &Value, ops: &[&Value], last: i64, done: &mut [bool], states: &
             ("log", Value::Null) => json!([]),
             (_, init) => init.clone(),
         });
-        let response = apply(model, &mut state, f, ops[i]["in"].as_array().unwrap());
+        let response = apply_op(model, &mut state, f, ops[i]["in"].as_array().unwrap());
         let recorded = &ops[i]["out"];
-        let unchecked = end(ops[i], last).is_none()
+        let unchecked = latest_effect_position(ops[i], last).is_none()
             || matches!(f, "write" | "put")
             || (f == "append" && model == "kv")
             || (recorded.is_null() && (line["nil_read"] == "any" || matches!(f, "append" | "cas")));
@@ -52,7 +58,7 @@ fn permute(line: &Value, ops: &[&Value], last: i64, done: &mut [bool], states: &
         let mut next_states = states.clone();
         next_states.insert(key, state);
         done[i] = true;
-        let found = permute(line, ops, last, done, &next_states);
+        let found = any_order_is_valid(line, ops, last, done, &next_states);
         done[i] = false;
         if found {
             return true;
@@ -62,7 +68,7 @@ fn permute(line: &Value, ops: &[&Value], last: i64, done: &mut [bool], states: &
 }
 
 /// Maps each event position to the id of the operation that returns there, or null for a call.
-fn events(line: &Value) -> BTreeMap<i64, Value> {
+fn op_ids_by_position(line: &Value) -> BTreeMap<i64, Value> {
     let mut events = BTreeMap::new();
     for op in line["ops"].as_array().unwrap() {
         events.insert(op["call"].as_i64().unwrap(), Value::Null);
@@ -79,11 +85,11 @@ fn search_and_brute_force_agree() {
     let count: u64 = count.unwrap_or(4_000);
     let mut violated = BTreeMap::new();
     for seed in 0..count {
-        let line = small(&mut Rng(seed));
+        let line = small_random_history(&mut Rng(seed));
         let history = judge::parse(&line.to_string()).unwrap_or_else(|e| panic!("{e}: {line}"));
         let judged = history.judge(judge::BUDGET);
-        let actual = (judged.verdict.word(), judged.prefix_events, judged.op);
-        let events = events(&line);
+        let actual = (judged.verdict.as_str(), judged.prefix_events, judged.op);
+        let events = op_ids_by_position(&line);
         let expected = match is_linearizable(&line, i64::MAX) {
             true => ("linearizable", None, None),
             false => {

@@ -4,7 +4,7 @@ use judge::{Judgement, parse};
 use serde_json::{Value, json};
 
 /// `id client f in out call..ret`, one operation per line; `?` for an unknown outcome.
-fn ops(text: &str) -> Value {
+fn parse_ops(text: &str) -> Value {
     let op = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [id, client, f, input, out, at] = words[..] else { panic!("{line}") };
@@ -20,18 +20,17 @@ fn ops(text: &str) -> Value {
     text.trim().lines().map(op).collect()
 }
 
-fn judged(model: &str, init: Value, text: &str) -> Judgement {
-    let line =
-        json!({"id": 1, "model": model, "init": init, "nil_read": "absent", "ops": ops(text)});
+fn judge_history(model: &str, init: Value, text: &str) -> Judgement {
+    let line = json!({"id": 1, "model": model, "init": init, "nil_read": "absent", "ops": parse_ops(text)});
     parse(&line.to_string()).expect("a history").judge(judge::BUDGET)
 }
 
 /// Returns the verdict, or for a violation the offending operation and the prefix length.
-fn verdict(model: &str, init: Value, text: &str) -> String {
-    let judged = judged(model, init, text);
+fn verdict_summary(model: &str, init: Value, text: &str) -> String {
+    let judged = judge_history(model, init, text);
     match (judged.prefix_events, judged.op) {
         (Some(events), Some(op)) => format!("{} {events}", op.as_str().unwrap()),
-        _ => judged.verdict.word().to_string(),
+        _ => judged.verdict.as_str().to_string(),
     }
 }
 
@@ -39,65 +38,66 @@ fn verdict(model: &str, init: Value, text: &str) -> String {
 fn registers() {
     // A write overlaps two reads by one client. The second read must not return the older value.
     let new_then_old = "w a write [1] null 0..9\nr b read [] 1 1..2\ns b read [] 0 3..4";
-    assert_eq!(verdict("register", json!(0), new_then_old), "s 5");
+    assert_eq!(verdict_summary("register", json!(0), new_then_old), "s 5");
     let once = "w a write [1] null 0..9\nr b read [] 0 1..2\ns b read [] 1 3..4";
-    assert_eq!(verdict("register", json!(0), once), "linearizable");
+    assert_eq!(verdict_summary("register", json!(0), once), "linearizable");
     // An indeterminate write may take effect late, but only once.
     let late =
         "w a write [1] null 0..?\nx b write [2] null 1..2\nr b read [] 2 3..4\ns b read [] 1 5..6";
-    assert_eq!(verdict("register", json!(0), late), "linearizable");
+    assert_eq!(verdict_summary("register", json!(0), late), "linearizable");
     let twice = format!("{late}\ny b write [3] null 7..8\nt b read [] 1 9..10");
-    assert_eq!(verdict("register", json!(0), &twice), "t 11");
-    assert_eq!(verdict("register", Value::Null, "r a read [] null 0..1"), "linearizable");
-    assert_eq!(verdict("register", json!(1), "r a read [] null 0..1"), "r 2");
+    assert_eq!(verdict_summary("register", json!(0), &twice), "t 11");
+    assert_eq!(verdict_summary("register", Value::Null, "r a read [] null 0..1"), "linearizable");
+    assert_eq!(verdict_summary("register", json!(1), "r a read [] null 0..1"), "r 2");
 }
 
 #[test]
 fn compare_and_set() {
     let both = "x a cas [0,1] true 0..3\ny b cas [0,2] true 1..2";
-    assert_eq!(verdict("cas-register", json!(0), both), "x 4");
+    assert_eq!(verdict_summary("cas-register", json!(0), both), "x 4");
     let one = "x a cas [0,1] true 0..3\ny b cas [0,2] false 1..2";
-    assert_eq!(verdict("cas-register", json!(0), one), "linearizable");
+    assert_eq!(verdict_summary("cas-register", json!(0), one), "linearizable");
     let chain = "x a cas [0,1] null 0..?\ny b cas [1,2] true 1..2\nr b read [] 2 3..4";
-    assert_eq!(verdict("cas-register", json!(0), chain), "linearizable");
-    assert_eq!(verdict("cas-register", json!(0), "x a cas [0,1] false 0..1"), "x 2");
+    assert_eq!(verdict_summary("cas-register", json!(0), chain), "linearizable");
+    assert_eq!(verdict_summary("cas-register", json!(0), "x a cas [0,1] false 0..1"), "x 2");
 }
 
 #[test]
 fn kv_appends() {
     let texts =
         "a a append [\"x\"] null 0..3\nb b append [\"y\"] null 1..2\ng a get [] \"yx\" 4..5";
-    assert_eq!(verdict("kv", Value::Null, texts), "linearizable");
+    assert_eq!(verdict_summary("kv", Value::Null, texts), "linearizable");
     let lost = "a a append [\"x\"] null 0..1\nb b append [\"y\"] null 2..3\ng a get [] \"y\" 4..5";
-    assert_eq!(verdict("kv", json!(""), lost), "g 6");
+    assert_eq!(verdict_summary("kv", json!(""), lost), "g 6");
     let lists = "a a append [\"x\"] null 0..1\nb b append [2] null 2..3\ng a get [] [\"x\",2] 4..5";
-    assert_eq!(verdict("kv", Value::Null, lists), "linearizable");
+    assert_eq!(verdict_summary("kv", Value::Null, lists), "linearizable");
 }
 
 #[test]
 fn logs() {
     let fork = "a a append [1] 0 0..3\nb b append [2] 1 1..2\nr a read [] [2,1] 4..5";
-    assert_eq!(verdict("log", Value::Null, fork), "r 6");
+    assert_eq!(verdict_summary("log", Value::Null, fork), "r 6");
     let same = "a a append [1] 0 0..3\nb b append [2] 0 1..2";
-    assert_eq!(verdict("log", json!([]), same), "a 4");
+    assert_eq!(verdict_summary("log", json!([]), same), "a 4");
     let gap = "a a append [1] 1 0..3\nu b append [2] null 1..?\nr a read [] [2,1] 4..5";
-    assert_eq!(verdict("log", Value::Null, gap), "linearizable");
+    assert_eq!(verdict_summary("log", Value::Null, gap), "linearizable");
 }
 
 /// Names of anomalies, and the first operation that shows one.
-fn anomalies(text: &str) -> String {
-    let judged = judged("kafka", Value::Null, text);
+fn anomaly_summary(text: &str) -> String {
+    let judged = judge_history("kafka", Value::Null, text);
     let names = judge::kafka::names(&judged.anomalies).join(" ");
     let op = judged.op.map_or(String::new(), |op| format!(" by {}", op.as_str().unwrap()));
     let events = judged.prefix_events.map_or(String::new(), |n| format!(" at {n}"));
     names + &op + &events
 }
 
-const SENT: &str = "a p send [0,10] 0 0..1\nb p send [0,11] 1 2..3\nc p send [0,12] 3 4..5\n";
+const THREE_SENDS: &str =
+    "a p send [0,10] 0 0..1\nb p send [0,11] 1 2..3\nc p send [0,12] 3 4..5\n";
 
 #[test]
 fn kafka_anomalies() {
-    let polls = |text: &str| anomalies(&format!("{SENT}{text}"));
+    let polls = |text: &str| anomaly_summary(&format!("{THREE_SENDS}{text}"));
     assert_eq!(polls("x q poll [] [[0,0,10],[0,1,11],[0,3,12]] 6..7"), "");
     assert_eq!(polls("x q poll [] [[0,0,10],[0,1,11]] 6..7"), "unseen by x at 8");
     assert_eq!(polls("x q poll [] [[0,1,11],[0,3,12]] 6..7"), "lost-write by x at 8");
@@ -112,8 +112,8 @@ fn kafka_anomalies() {
     assert_eq!(polls(clash), "inconsistent-offsets unsent by y at 10");
     let sends =
         "a p send [0,10] 1 0..1\nb p send [0,11] 0 2..3\nx q poll [] [[0,0,11],[0,1,10]] 4..5";
-    assert_eq!(anomalies(sends), "nonmonotonic-send by b at 4");
-    assert_eq!(anomalies("a p send [0,10] null 0..?"), "");
+    assert_eq!(anomaly_summary(sends), "nonmonotonic-send by b at 4");
+    assert_eq!(anomaly_summary("a p send [0,10] null 0..?"), "");
 }
 
 /// Records that an indeterminate poll may have returned do not count as skipped, but going
@@ -125,7 +125,7 @@ fn indeterminate_polls_and_late_evidence_of_skips() {
     let sent = "a p send [0,10] null -9..?\nb p send [0,11] null -8..?\nc p send [0,12] null -7..?\n\
                 d p send [0,13] null -6..?\ne p send [0,14] null -5..?";
     let late = "y r poll [] [[0,1,11]] 8..9";
-    let poll = |text: &str| anomalies(&format!("{sent}\n{text}\n{late}"));
+    let poll = |text: &str| anomaly_summary(&format!("{sent}\n{text}\n{late}"));
     assert_eq!(
         poll("x q poll [] [[0,0,10]] 0..1\nz q poll [] [[0,2,12]] 4..5"),
         "poll-skip by y at 11"
@@ -144,7 +144,7 @@ fn indeterminate_polls_and_late_evidence_of_skips() {
 /// A log holds only records that were sent to it, and ends after the last of them.
 #[test]
 fn polling_unsent_or_beyond_end_records_is_an_anomaly() {
-    let polls = |text: &str| anomalies(&format!("{SENT}{text}"));
+    let polls = |text: &str| anomaly_summary(&format!("{THREE_SENDS}{text}"));
     let all = "x q poll [] [[0,0,10],[0,1,11],[0,3,12]";
     assert_eq!(polls(&format!("{all},[0,4,13]] 6..7")), "unsent by x at 8");
     // Sent to another partition, sent later, or the send failed.
@@ -153,7 +153,7 @@ fn polling_unsent_or_beyond_end_records_is_an_anomaly() {
     assert_eq!(polls(&later), "unsent beyond-end by x at 8");
     let overlaps = format!("{all},[0,4,13]] 6..9\nd p send [0,13] 4 8..10");
     assert_eq!(polls(&overlaps), "");
-    let sent_ops = ops(&format!("{SENT}{all}] 6..7"));
+    let sent_ops = parse_ops(&format!("{THREE_SENDS}{all}] 6..7"));
     let mut failed = sent_ops.as_array().unwrap().clone();
     failed[1]["status"] = json!("fail");
     let line = json!({"id": 1, "model": "kafka", "ops": failed}).to_string();
@@ -168,13 +168,13 @@ fn polling_unsent_or_beyond_end_records_is_an_anomaly() {
 #[test]
 fn keys_separate_objects_in_every_model() {
     let of = |model: &str, init: Value, text: &str| {
-        let mut ops = ops(text);
+        let mut ops = parse_ops(text);
         for op in ops.as_array_mut().unwrap() {
             let id = op["id"].as_str().unwrap().to_string();
             op["key"] = json!(id[..1]);
         }
         let line = json!({"id": 1, "model": model, "init": init, "ops": ops});
-        parse(&line.to_string()).map(|history| history.judge(judge::BUDGET).verdict.word())
+        parse(&line.to_string()).map(|history| history.judge(judge::BUDGET).verdict.as_str())
     };
     let writes = "a1 a write [1] null 0..1\nb1 a write [2] null 2..3\na2 a read [] 1 4..5";
     for model in ["register", "cas-register"] {
@@ -198,7 +198,7 @@ fn keys_separate_objects_in_every_model() {
 #[test]
 fn polls_name_several_topics_and_records_may_have_keys() {
     let of = |text: &str, keys: &[(&str, &str)]| {
-        let mut ops = ops(text);
+        let mut ops = parse_ops(text);
         for op in ops.as_array_mut().unwrap() {
             let key = keys.iter().find(|(id, _)| op["id"] == *id);
             op["key"] = json!(key.map(|(_, key)| key));
@@ -225,9 +225,9 @@ fn polls_name_several_topics_and_records_may_have_keys() {
 fn negative_offset_means_no_offset() {
     for none in ["-1", "-1001", "null"] {
         let sends = format!("a p send [0,10] {none} 0..1\nb p send [0,11] {none} 2..3\n");
-        assert_eq!(anomalies(&format!("{sends}x q poll [] [[0,0,10],[0,1,11]] 4..5")), "");
+        assert_eq!(anomaly_summary(&format!("{sends}x q poll [] [[0,0,10],[0,1,11]] 4..5")), "");
     }
-    let polled = ops("x q poll [] [[0,-1,10]] 4..5");
+    let polled = parse_ops("x q poll [] [[0,-1,10]] 4..5");
     let line = json!({"id": 1, "model": "kafka", "ops": polled}).to_string();
     assert!(parse(&line).err().unwrap().contains("invalid offset -1;"));
 }
@@ -237,16 +237,16 @@ fn negative_offset_means_no_offset() {
 fn retried_send_may_keep_its_original_offset() {
     let first = "a p send [0,10] null 0..?\n";
     let polled = "x q poll [] [[0,0,10]] 1..2\nb p send [0,10] 0 3..4";
-    assert_eq!(anomalies(&format!("{first}{polled}")), "");
-    assert_eq!(anomalies(polled), "unsent beyond-end by x at 2");
+    assert_eq!(anomaly_summary(&format!("{first}{polled}")), "");
+    assert_eq!(anomaly_summary(polled), "unsent beyond-end by x at 2");
     let between = "c p send [0,11] 1 1..2\nb p send [0,10] 0 3..4\n";
     let all = "x q poll [] [[0,0,10],[0,1,11]] 5..6";
-    assert_eq!(anomalies(&format!("{first}{between}{all}")), "");
-    assert_eq!(anomalies(&format!("{between}{all}")), "nonmonotonic-send by b at 4");
+    assert_eq!(anomaly_summary(&format!("{first}{between}{all}")), "");
+    assert_eq!(anomaly_summary(&format!("{between}{all}")), "nonmonotonic-send by b at 4");
     let lower = "d p send [0,12] 1 5..6\nx q poll [] [[0,0,10],[0,1,12],[0,2,11]] 7..8";
     let sends = "c p send [0,11] 2 1..2\nb p send [0,10] 0 3..4\n";
     let later = format!("{first}{sends}{lower}");
-    assert_eq!(anomalies(&later), "nonmonotonic-send by d at 7");
+    assert_eq!(anomaly_summary(&later), "nonmonotonic-send by d at 7");
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn malformed_lines_give_specific_errors() {
 #[test]
 fn exhausted_budget_gives_unknown_verdict() {
     let text = "w a write [1] null 0..9\nr b read [] 1 1..2\ns b read [] 0 3..4";
-    let line = json!({"id": 1, "model": "register", "init": 0, "ops": ops(text)});
+    let line = json!({"id": 1, "model": "register", "init": 0, "ops": parse_ops(text)});
     let judged = parse(&line.to_string()).unwrap().judge(1);
-    assert_eq!((judged.verdict.word(), judged.prefix_events), ("unknown", None));
+    assert_eq!((judged.verdict.as_str(), judged.prefix_events), ("unknown", None));
 }

@@ -4,43 +4,43 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use crate::generate::{Rng, Shape, history};
+use crate::generate::{HistoryShape, Rng, generate_history};
 
-const BASE: Shape = Shape {
+const BASE_SHAPE: HistoryShape = HistoryShape {
     model: "kv",
-    ops: 425,
-    clients: 50,
-    keys: 1,
-    values: 0,
-    reads: 50,
-    unknown: 5,
-    fail: 2,
-    wrong: 0,
-    texts: true,
+    op_count: 425,
+    client_count: 50,
+    key_count: 1,
+    distinct_values: 0,
+    read_percent: 50,
+    unknown_percent: 5,
+    fail_percent: 2,
+    responses_to_corrupt: 0,
+    appends_strings: true,
     start_percent: 85,
 };
 
 /// Counts the verdicts on `seeds` histories of one shape.
-fn verdicts(name: &str, shape: &Shape, seeds: u64) -> BTreeMap<&'static str, u64> {
+fn count_verdicts(name: &str, shape: &HistoryShape, seeds: u64) -> BTreeMap<&'static str, u64> {
     let mut verdicts = BTreeMap::new();
     let mut worst = 0;
     for seed in 0..seeds {
-        let line = history(shape, &mut Rng(seed)).to_string();
+        let line = generate_history(shape, &mut Rng(seed)).to_string();
         let began = Instant::now();
         let judged = judge::parse(&line).expect("a history").judge(judge::BUDGET);
         let took = began.elapsed().as_millis();
         worst = took.max(worst);
-        *verdicts.entry(judged.verdict.word()).or_insert(0) += 1;
+        *verdicts.entry(judged.verdict.as_str()).or_insert(0) += 1;
         assert_eq!(judged.verdict == judge::Ruling::Violated, judged.op.is_some());
     }
     println!("{name}: {verdicts:?}, the slowest in {worst} ms");
     verdicts
 }
 
-fn assert_all_decided(name: &str, shape: Shape) {
+fn assert_all_decided(name: &str, shape: HistoryShape) {
     for wrong in [0, 1, 40] {
-        let shape = Shape { wrong, ..shape.clone() };
-        let verdicts = verdicts(&format!("{name}, {wrong} responses corrupted"), &shape, 20);
+        let shape = HistoryShape { responses_to_corrupt: wrong, ..shape.clone() };
+        let verdicts = count_verdicts(&format!("{name}, {wrong} responses corrupted"), &shape, 20);
         assert_eq!(verdicts.get("unknown"), None, "{name}");
         if wrong == 0 {
             assert_eq!(verdicts.get("violated"), None, "{name}");
@@ -50,48 +50,63 @@ fn assert_all_decided(name: &str, shape: Shape) {
 
 #[test]
 fn one_key_with_fifty_clients_is_decided() {
-    assert_all_decided("puts and appends of distinct texts to one key", BASE);
+    assert_all_decided("puts and appends of distinct texts to one key", BASE_SHAPE);
 }
 
 #[test]
 fn several_keys_with_fifty_clients_are_decided() {
-    assert_all_decided("puts and appends to ten keys", Shape { keys: 10, ..BASE });
+    assert_all_decided(
+        "puts and appends to ten keys",
+        HistoryShape { key_count: 10, ..BASE_SHAPE },
+    );
 }
 
 #[test]
 fn repeated_values_are_decided() {
     assert_all_decided(
         "puts and appends of five texts to ten keys",
-        Shape { keys: 10, values: 5, ..BASE },
+        HistoryShape { key_count: 10, distinct_values: 5, ..BASE_SHAPE },
     );
 }
 
 #[test]
 fn registers_with_fifty_clients_are_decided() {
-    let register = Shape { model: "register", ..BASE };
+    let register = HistoryShape { model: "register", ..BASE_SHAPE };
     assert_all_decided("distinct values", register.clone());
-    assert_all_decided("three values", Shape { values: 3, ..register });
+    assert_all_decided("three values", HistoryShape { distinct_values: 3, ..register });
 }
 
 #[test]
 fn logs_with_fifty_clients_are_decided() {
-    let log = Shape { model: "log", ..BASE };
+    let log = HistoryShape { model: "log", ..BASE_SHAPE };
     assert_all_decided("distinct items", log.clone());
-    assert_all_decided("three items", Shape { values: 3, ..log });
+    assert_all_decided("three items", HistoryShape { distinct_values: 3, ..log });
 }
 
 #[test]
 fn cas_with_ten_clients_is_decided() {
-    let cas = Shape { model: "cas-register", clients: 10, values: 5, reads: 40, ..BASE };
+    let cas = HistoryShape {
+        model: "cas-register",
+        client_count: 10,
+        distinct_values: 5,
+        read_percent: 40,
+        ..BASE_SHAPE
+    };
     assert_all_decided("five values", cas);
 }
 
 #[test]
 fn cas_with_many_clients_is_decided() {
-    let cas = Shape { model: "cas-register", values: 5, reads: 35, unknown: 20, ..BASE };
-    let ten = Shape { clients: 10, ops: 400, ..cas.clone() };
-    let fifty = Shape { unknown: 10, ..cas };
+    let cas = HistoryShape {
+        model: "cas-register",
+        distinct_values: 5,
+        read_percent: 35,
+        unknown_percent: 20,
+        ..BASE_SHAPE
+    };
+    let ten = HistoryShape { client_count: 10, op_count: 400, ..cas.clone() };
+    let fifty = HistoryShape { unknown_percent: 10, ..cas };
     for (name, shape) in [("ten clients", ten), ("fifty clients", fifty)] {
-        assert_eq!(verdicts(name, &shape, 20).get("linearizable"), Some(&20), "{name}");
+        assert_eq!(count_verdicts(name, &shape, 20).get("linearizable"), Some(&20), "{name}");
     }
 }

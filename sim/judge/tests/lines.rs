@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::generate::{Rng, small};
+use crate::generate::{Rng, small_random_history};
 
 /// Parses and checks a line. Returns the parse error, if any.
 fn parse_and_check(line: &str) -> Result<(), String> {
@@ -51,12 +51,12 @@ const KEYWORDS: [&str; 31] = [
 ];
 
 /// Generates the format's keywords and some arbitrary strings.
-fn word() -> impl Strategy<Value = String> {
+fn arb_keyword() -> impl Strategy<Value = String> {
     prop_oneof![4 => prop::sample::select(&KEYWORDS[..]).prop_map(str::to_string), 1 => any::<String>()]
 }
 
 /// Generates arbitrary JSON from those strings.
-fn json_value() -> impl Strategy<Value = Value> {
+fn arb_json_value() -> impl Strategy<Value = Value> {
     let number = prop_oneof![(0_i64..6).prop_map(Value::from), any::<i64>().prop_map(Value::from)];
     let leaf = prop_oneof![
         Just(Value::Null),
@@ -64,10 +64,10 @@ fn json_value() -> impl Strategy<Value = Value> {
         number,
         any::<u64>().prop_map(Value::from),
         any::<f64>().prop_map(Value::from),
-        word().prop_map(Value::from),
+        arb_keyword().prop_map(Value::from),
     ];
     leaf.prop_recursive(3, 24, 5, |inner| {
-        let object = prop::collection::vec((word(), inner.clone()), 0..5);
+        let object = prop::collection::vec((arb_keyword(), inner.clone()), 0..5);
         prop_oneof![
             prop::collection::vec(inner, 0..5).prop_map(Value::from),
             object.prop_map(|fields| Value::from(serde_json::Map::from_iter(fields))),
@@ -76,10 +76,10 @@ fn json_value() -> impl Strategy<Value = Value> {
 }
 
 /// Generates a well-formed history with some fields replaced.
-fn mutated_history() -> impl Strategy<Value = Value> {
-    let place = (any::<prop::sample::Index>(), word(), json_value());
+fn arb_mutated_history() -> impl Strategy<Value = Value> {
+    let place = (any::<prop::sample::Index>(), arb_keyword(), arb_json_value());
     (any::<u64>(), prop::collection::vec(place, 0..4)).prop_map(|(seed, changes)| {
-        let mut line = small(&mut Rng(seed));
+        let mut line = small_random_history(&mut Rng(seed));
         for (at, word, value) in changes {
             let ops = line["ops"].as_array().map_or(0, Vec::len);
             let place = match at.index(ops + 1).checked_sub(1) {
@@ -104,14 +104,14 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_json_does_not_panic(value in json_value(), ops in prop::collection::vec(json_value(), 0..4)) {
+    fn arbitrary_json_does_not_panic(value in arb_json_value(), ops in prop::collection::vec(arb_json_value(), 0..4)) {
         let _ = parse_and_check(&value.to_string());
         let line = json!({"id": 1, "model": value, "ops": ops});
         let _ = parse_and_check(&line.to_string());
     }
 
     #[test]
-    fn mutated_fields_do_not_panic(line in mutated_history()) {
+    fn mutated_fields_do_not_panic(line in arb_mutated_history()) {
         let _ = parse_and_check(&line.to_string());
     }
 
@@ -119,7 +119,7 @@ proptest! {
     fn spliced_history_does_not_panic(
         seed: u64, cut in any::<prop::sample::Index>(), patch: String, skip in 0_usize..4,
     ) {
-        let line = small(&mut Rng(seed)).to_string();
+        let line = small_random_history(&mut Rng(seed)).to_string();
         prop_assert!(parse_and_check(&line).is_ok(), "{line}");
         let chars: Vec<char> = line.chars().collect();
         let at = cut.index(chars.len());

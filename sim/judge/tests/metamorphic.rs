@@ -5,65 +5,69 @@
 use judge::{Judgement, Ruling};
 use serde_json::{Value, json};
 
-use crate::generate::{Rng, Shape, history, small};
+use crate::generate::{HistoryShape, Rng, generate_history, small_random_history};
 
-fn judged(line: &Value) -> Judgement {
+fn judge_history(line: &Value) -> Judgement {
     let history = judge::parse(&line.to_string()).unwrap_or_else(|e| panic!("{e}: {line}"));
     history.judge(judge::BUDGET)
 }
 
 /// Returns the history with `change` applied to every operation.
-fn mapped(line: &Value, change: impl Fn(&mut Value)) -> Value {
+fn map_ops(line: &Value, change: impl Fn(&mut Value)) -> Value {
     let mut line = line.clone();
     line["ops"].as_array_mut().unwrap().iter_mut().for_each(change);
     line
 }
 
 /// Renames a value in a way that preserves the meaning of appends.
-fn renamed(value: &Value) -> Value {
+fn rename_value(value: &Value) -> Value {
     let letter =
         |c: char| if c.is_ascii_lowercase() { (b'z' - (c as u8 - b'a')) as char } else { c };
     match value {
         Value::Number(n) => json!(1000 - n.as_i64().unwrap()),
         Value::String(text) => text.chars().map(letter).collect::<String>().into(),
-        Value::Array(items) => items.iter().map(renamed).collect(),
+        Value::Array(items) => items.iter().map(rename_value).collect(),
         other => other.clone(),
     }
 }
 
-fn lines() -> impl Iterator<Item = Value> {
-    (0..1_500).map(|seed| small(&mut Rng(1_000_000 + seed)))
+fn sample_histories() -> impl Iterator<Item = Value> {
+    (0..1_500).map(|seed| small_random_history(&mut Rng(1_000_000 + seed)))
 }
 
 #[test]
 fn renaming_values_clients_and_keys_preserves_the_verdict() {
-    for line in lines() {
-        let mut other = mapped(&line, |op| {
-            op["in"] = renamed(&op["in"]);
+    for line in sample_histories() {
+        let mut other = map_ops(&line, |op| {
+            op["in"] = rename_value(&op["in"]);
             if op["f"] != "append" {
-                op["out"] = renamed(&op["out"]);
+                op["out"] = rename_value(&op["out"]);
             }
             op["client"] = json!(format!("client of {}", op["client"]));
             op["key"] = json!(format!("the key {}", op["key"]));
         });
-        other["init"] = renamed(&line["init"]);
-        assert_eq!(judged(&other).verdict, judged(&line).verdict, "{line}\n{other}");
-        assert_eq!(judged(&other).prefix_events, judged(&line).prefix_events, "{line}\n{other}");
+        other["init"] = rename_value(&line["init"]);
+        assert_eq!(judge_history(&other).verdict, judge_history(&line).verdict, "{line}\n{other}");
+        assert_eq!(
+            judge_history(&other).prefix_events,
+            judge_history(&line).prefix_events,
+            "{line}\n{other}"
+        );
     }
 }
 
 #[test]
 fn only_the_order_of_positions_counts() {
-    for line in lines() {
+    for line in sample_histories() {
         let stretch =
             |at: &Value| at.as_i64().map_or(Value::Null, |at| json!(at * at * 3 + at - 40));
-        let mut other = mapped(&line, |op| {
+        let mut other = map_ops(&line, |op| {
             op["call"] = stretch(&op["call"]);
             op["ret"] = stretch(&op["ret"]);
         });
         other["ops"].as_array_mut().unwrap().reverse();
-        let a = judged(&line);
-        let b = judged(&other);
+        let a = judge_history(&line);
+        let b = judge_history(&other);
         assert_eq!(
             (a.verdict, a.prefix_events, a.op),
             (b.verdict, b.prefix_events, b.op),
@@ -74,40 +78,40 @@ fn only_the_order_of_positions_counts() {
 
 #[test]
 fn removing_failed_operations_preserves_the_verdict() {
-    for line in lines() {
+    for line in sample_histories() {
         let mut other = line.clone();
         other["ops"].as_array_mut().unwrap().retain(|op| op["status"] != "fail");
-        let a = judged(&line);
-        let b = judged(&other);
+        let a = judge_history(&line);
+        let b = judge_history(&other);
         assert_eq!((a.verdict, a.op), (b.verdict, b.op), "{line}");
     }
 }
 
 #[test]
 fn keys_are_independent() {
-    let shape = |texts| Shape {
+    let shape = |appends_strings| HistoryShape {
         model: "kv",
-        ops: 7,
-        clients: 3,
-        keys: 1,
-        values: 3,
-        reads: 50,
-        unknown: 15,
-        fail: 5,
-        wrong: 1,
-        texts,
+        op_count: 7,
+        client_count: 3,
+        key_count: 1,
+        distinct_values: 3,
+        read_percent: 50,
+        unknown_percent: 15,
+        fail_percent: 5,
+        responses_to_corrupt: 1,
+        appends_strings,
         start_percent: 60,
     };
     let mut seen = [0; 3];
     for seed in 0..1_500 {
         let shape = shape(seed % 2 == 0);
-        let a = history(&shape, &mut Rng(seed));
-        let b = history(&shape, &mut Rng(seed + 70_000));
-        let mut both = mapped(&a, |op| {
+        let a = generate_history(&shape, &mut Rng(seed));
+        let b = generate_history(&shape, &mut Rng(seed + 70_000));
+        let mut both = map_ops(&a, |op| {
             op["call"] = json!(op["call"].as_i64().unwrap() * 2);
             op["ret"] = op["ret"].as_i64().map_or(Value::Null, |at| json!(at * 2));
         });
-        let other = mapped(&b, |op| {
+        let other = map_ops(&b, |op| {
             op["key"] = json!("another");
             op["call"] = json!(op["call"].as_i64().unwrap() * 2 + 1);
             op["ret"] = op["ret"].as_i64().map_or(Value::Null, |at| json!(at * 2 + 1));
@@ -119,7 +123,7 @@ fn keys_are_independent() {
         a["nil_read"] = json!("absent");
         b["nil_read"] = json!("absent");
         both["nil_read"] = json!("absent");
-        let violated = |line: &Value| judged(line).verdict == Ruling::Violated;
+        let violated = |line: &Value| judge_history(line).verdict == Ruling::Violated;
         let count = usize::from(violated(&a)) + usize::from(violated(&b));
         seen[count] += 1;
         assert_eq!(violated(&both), count > 0, "{a}\n{b}");

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 pub use seed::branch::Branch;
 use seed::observe::RunObservers;
-use seed::outcome::{Examined, Outcome};
+use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::registry::Registry;
-use seed::run::{Options, examine};
+use seed::run::{Options, run_with_evidence};
 use seed::scenario::Scenario;
 
 /// Runs a seed. If it reaches the `sometimes` check named in `Options::explore`, also runs the
@@ -19,17 +19,18 @@ pub fn explore(
     registry: &'static Registry,
     options: &Options,
 ) -> Result<(Outcome, Vec<(Branch, Outcome)>), String> {
-    let (root, branches) = explore_examined(scenario, registry, options)?;
+    let (root, branches) = explore_with_evidence(scenario, registry, options)?;
     Ok((root.outcome, branches.into_iter().map(|(branch, run)| (branch, run.outcome)).collect()))
 }
 
 /// Like [`explore`], but also returns the evidence of each run.
-pub fn explore_examined(
+pub fn explore_with_evidence(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-) -> Result<(Examined, Vec<(Branch, Examined)>), String> {
-    let run = |options: &Options| examine(scenario, registry, options, RunObservers::default());
+) -> Result<(OutcomeWithEvidence, Vec<(Branch, OutcomeWithEvidence)>), String> {
+    let run =
+        |options: &Options| run_with_evidence(scenario, registry, options, RunObservers::default());
     let root = run(options)?;
     let outcome = &root.outcome;
     let branches = options.explore.as_ref().map_or(0, |(_, branches)| *branches);

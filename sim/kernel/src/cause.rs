@@ -1,11 +1,17 @@
 //! Finds the instant after which a failing seed was bound to fail.
 //!
-//! [`find`] is the entry point. It calls [`search`], which reruns the seed with fresh randomness
+//! [`find`] is the entry point. It calls [`search_instants`], which reruns the seed with fresh randomness
 //! from each of a series of instants (the *ladder*). [`knee`] then picks the interval in which the
 //! fraction of failing runs rises.
 
 mod find;
 mod ladder;
 
-pub use find::{CauseConfig, CauseResult, Stopped, find};
-pub use ladder::{Case, Rung, Search, climb, knee, search, wilson};
+pub use find::{CauseSearchConfig, CauseSearchResult, EarlyStopReason, find_cause};
+pub use ladder::{
+    Case, InstantSearchResult, Rung, knee, measure_instants, search_instants, wilson,
+};
+
+// Released names.
+#[doc(hidden)]
+pub use self::measure_instants as climb;

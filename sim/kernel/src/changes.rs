@@ -4,37 +4,37 @@
 
 use std::path::PathBuf;
 
-use host::text::quoted;
+use host::text::shell_quote;
 use seed::branch::Branch;
-use seed::doc::{Doc, Reader};
-use seed::plan::Expect;
+use seed::doc::{SettingsReader, TomlDoc};
+use seed::plan::ExpectedOutcome;
 
 use crate::error::Error;
 
 /// The command-line options, besides the seed, that change a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
-pub struct Changes {
+pub struct RunOverrides {
     /// Scenario keys with their new values (`--set`).
-    pub sets: Vec<(String, String)>,
+    pub settings: Vec<(String, String)>,
     /// A plan file that replaces the scenario's faults.
-    pub plan: Option<PathBuf>,
+    pub plan_path: Option<PathBuf>,
     /// Whether to ignore the injected bugs and settings that the plan was recorded with.
-    pub faults_only: bool,
+    pub plan_faults_only: bool,
     /// Injected bugs (`--plant`).
-    pub plants: Vec<String>,
+    pub injected_bugs: Vec<String>,
     /// Checks to disable (`--mute`).
-    pub mute: Vec<String>,
+    pub muted_checks: Vec<String>,
     /// Selects another interleaving of the same tasks.
     pub interleaving: u64,
     /// The instant from which the run uses fresh randomness, and the branch number (`--branch`).
     pub branch: Option<Branch>,
 }
 
-impl Changes {
+impl RunOverrides {
     /// Creates changes that consist only of these `--set` values.
-    pub fn of_sets(sets: Vec<(String, String)>) -> Changes {
-        Changes { sets, ..Changes::default() }
+    pub fn from_settings(settings: Vec<(String, String)>) -> RunOverrides {
+        RunOverrides { settings, ..RunOverrides::default() }
     }
 
     /// Adds the injected bugs, muted checks, settings and interleaving that the plan was recorded
@@ -42,40 +42,45 @@ impl Changes {
     ///
     /// Call this before loading the scenario. An unreadable plan is ignored here, and reported
     /// later when it is parsed in full.
-    pub fn apply_plan(&mut self) {
+    pub fn merge_plan_settings(&mut self) {
         // A pipe can be read only once.
-        let Some(path) = self.plan.as_ref().filter(|path| path.is_file() && !self.faults_only)
+        let Some(path) =
+            self.plan_path.as_ref().filter(|path| path.is_file() && !self.plan_faults_only)
         else {
             return;
         };
         let Ok(text) = host::text::read(path) else { return };
-        let Ok(doc) = Doc::parse(&path.display().to_string(), &text, "") else { return };
-        let mut reader = Reader::new(&doc);
-        for (name, given) in [("plants", &mut self.plants), ("mute", &mut self.mute)] {
-            let recorded = reader.many("expect", name);
+        let Ok(doc) = TomlDoc::parse(&path.display().to_string(), &text, "") else { return };
+        let mut reader = SettingsReader::new(&doc);
+        for (name, given) in [("plants", &mut self.injected_bugs), ("mute", &mut self.muted_checks)]
+        {
+            let recorded = reader.read_list("expect", name);
             given.retain(|word| !recorded.contains(word));
             given.splice(..0, recorded);
         }
-        let mut recorded: Vec<_> =
-            reader.many("expect", "sets").iter().filter_map(|set| split_setting(set)).collect();
-        recorded.retain(|(key, _)| self.sets.iter().all(|(given, _)| given != key));
-        self.sets.splice(..0, recorded);
+        let mut recorded: Vec<_> = reader
+            .read_list("expect", "sets")
+            .iter()
+            .filter_map(|set| split_setting(set))
+            .collect();
+        recorded.retain(|(key, _)| self.settings.iter().all(|(given, _)| given != key));
+        self.settings.splice(..0, recorded);
         if self.interleaving == 0 {
-            let weave = reader.one("expect", "weave").and_then(|text| text.parse().ok());
+            let weave = reader.read_scalar("expect", "weave").and_then(|text| text.parse().ok());
             self.interleaving = weave.unwrap_or(0);
         }
     }
 
-    /// Rejects a plan from a pipe whose injected bugs or settings [`Changes::apply_plan`] could not
+    /// Rejects a plan from a pipe whose injected bugs or settings [`RunOverrides::merge_plan_settings`] could not
     /// apply.
-    pub(crate) fn check_plan_applied(&self, expect: &Expect) -> Result<(), Error> {
+    pub(crate) fn check_plan_applied(&self, expect: &ExpectedOutcome) -> Result<(), Error> {
         let is_set = |set: &String| {
             split_setting(set)
-                .is_some_and(|(key, _)| self.sets.iter().any(|(typed, _)| *typed == key))
+                .is_some_and(|(key, _)| self.settings.iter().any(|(typed, _)| *typed == key))
         };
-        let applied = expect.plants.iter().all(|plant| self.plants.contains(plant))
+        let applied = expect.plants.iter().all(|plant| self.injected_bugs.contains(plant))
             && expect.sets.iter().all(is_set);
-        if applied || self.faults_only {
+        if applied || self.plan_faults_only {
             return Ok(());
         }
         Err(Error::usage(
@@ -85,24 +90,24 @@ impl Changes {
     }
 
     /// Formats the changes as shell-quoted arguments, each preceded by a space.
-    pub fn shell_arguments(&self) -> String {
-        self.arguments().iter().map(|a| format!(" {}", quoted(a))).collect()
+    pub fn to_shell_arguments(&self) -> String {
+        self.to_arguments().iter().map(|a| format!(" {}", shell_quote(a))).collect()
     }
 
     /// Returns the changes as arguments for a child process.
-    pub fn arguments(&self) -> Vec<String> {
+    pub fn to_arguments(&self) -> Vec<String> {
         let mut out = Vec::new();
         let mut add = |name: &str, value: String| out.extend([name.to_string(), value]);
-        for (key, value) in &self.sets {
+        for (key, value) in &self.settings {
             add("--set", format!("{key}={value}"));
         }
-        if let Some(plan) = &self.plan {
+        if let Some(plan) = &self.plan_path {
             add("--plan", plan.display().to_string());
         }
-        for plant in &self.plants {
+        for plant in &self.injected_bugs {
             add("--plant", plant.clone());
         }
-        for check in &self.mute {
+        for check in &self.muted_checks {
             add("--mute", check.clone());
         }
         if self.interleaving != 0 {
@@ -111,7 +116,10 @@ impl Changes {
         if let Some(branch) = self.branch {
             add("--branch", branch.to_string());
         }
-        out.extend((self.faults_only && self.plan.is_some()).then(|| "--faults-only".to_string()));
+        out.extend(
+            (self.plan_faults_only && self.plan_path.is_some())
+                .then(|| "--faults-only".to_string()),
+        );
         out
     }
 }
@@ -139,14 +147,14 @@ mod tests {
 
     #[test]
     fn printed_arguments_are_shell_quoted() {
-        let changes = Changes {
-            sets: vec![("election_timeout".into(), "1 s..2 s".into())],
-            plants: vec!["vote_before_fsync".into()],
+        let changes = RunOverrides {
+            settings: vec![("election_timeout".into(), "1 s..2 s".into())],
+            injected_bugs: vec!["vote_before_fsync".into()],
             interleaving: 3,
-            ..Changes::default()
+            ..RunOverrides::default()
         };
         let expected =
             " --set 'election_timeout=1 s..2 s' --plant vote_before_fsync --interleaving 3";
-        assert_eq!(changes.shell_arguments(), expected);
+        assert_eq!(changes.to_shell_arguments(), expected);
     }
 }

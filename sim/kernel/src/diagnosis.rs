@@ -5,52 +5,53 @@ use std::sync::Arc;
 
 use seed::check::FinalFault;
 use seed::history::Trace;
-use seed::outcome::{Examined, Verdict, Violation};
+use seed::outcome::{OutcomeWithEvidence, Verdict, Violation};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use crate::changes::Changes;
+use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::session::Session;
 
 /// The result of the replay without the final fault.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Diagnosis {
+pub struct FinalFaultDiagnosis {
     /// The final fault of the original run: a power loss or a crash.
     pub final_fault: FinalFault,
     /// The verdict of the replay.
-    pub verdict: Verdict,
+    pub replay_verdict: Verdict,
     /// The replay's violation of the check that the original run violated first, if any.
-    pub violation: Option<Violation>,
+    pub replay_violation: Option<Violation>,
 }
 
 /// A function that runs a seed. The caller supplies it so that it can show progress.
-pub type Examine<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<Examined, Error>;
+pub type RunSeedFn<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<OutcomeWithEvidence, Error>;
 
 /// Replays `run`, a run of `scenario_name` with `changes`, without its final fault. Returns `None`
 /// without replaying unless the failure was detected by a read after a final power loss or crash.
-pub fn diagnose(
+pub fn diagnose_final_fault(
     session: &Session,
     scenario_name: &str,
-    changes: &Changes,
-    run: &Examined,
-    examine: Examine<'_>,
-) -> Result<Option<Diagnosis>, Error> {
-    let is_final = run.evidence.operations.iter().any(|op| op.blamed && op.is_final);
+    changes: &RunOverrides,
+    run: &OutcomeWithEvidence,
+    examine: RunSeedFn<'_>,
+) -> Result<Option<FinalFaultDiagnosis>, Error> {
+    let is_final = run.evidence.violation_operations.iter().any(|op| op.blamed && op.is_final);
     if !is_final || run.outcome.class.is_none() {
         return Ok(None);
     }
-    let final_fault = session.scenario(scenario_name, &changes.sets)?.check_settings().final_fault;
+    let final_fault =
+        session.load_scenario(scenario_name, &changes.settings)?.check_settings().final_fault;
     if !matches!(final_fault, FinalFault::PowerLoss | FinalFault::Crash) {
         return Ok(None);
     }
-    let mut sets = changes.sets.clone();
+    let mut sets = changes.settings.clone();
     sets.push(("check.final_fault".to_string(), "none".to_string()));
-    let scenario = session.scenario(scenario_name, &sets)?;
-    let options = session.options(&scenario, Some(run.outcome.seed), changes, Trace::Off)?;
+    let scenario = session.load_scenario(scenario_name, &sets)?;
+    let options = session.run_options(&scenario, Some(run.outcome.seed), changes, Trace::Off)?;
     let replay = examine(&scenario, &options)?.outcome;
     let check = run.outcome.violations.first().map(|violation| &violation.check);
-    let violation = replay.violations.into_iter().find(|v| Some(&v.check) == check);
-    Ok(Some(Diagnosis { final_fault, verdict: replay.verdict, violation }))
+    let replay_violation = replay.violations.into_iter().find(|v| Some(&v.check) == check);
+    Ok(Some(FinalFaultDiagnosis { final_fault, replay_verdict: replay.verdict, replay_violation }))
 }

@@ -9,7 +9,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use seed::digest::Entry;
+use seed::digest::DigestEntry;
 use seed::outcome::{Outcome, exit};
 use seed::run::{Options, run};
 use seed::scenario::Scenario;
@@ -20,62 +20,67 @@ use crate::verify::{DivergencePoint, RunFingerprint, compare, find_divergence};
 
 /// One of the two runs.
 #[non_exhaustive]
-pub enum Side {
+pub enum DiffSide {
     /// A seed to run.
     Seed(Arc<Scenario>, Box<Options>),
     /// All entries of a recorded run.
-    Recorded(Vec<Entry>),
+    Recorded(Vec<DigestEntry>),
 }
 
-/// The result of [`diff`].
+/// The result of [`diff_runs`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DiffResult {
     /// The number of entries in each run.
-    pub totals: [u64; 2],
+    pub entry_counts: [u64; 2],
     /// Where the runs diverge; `None` if they are the same.
-    pub parting: Option<DivergencePoint>,
+    pub divergence: Option<DivergencePoint>,
 }
 
 impl DiffResult {
     /// Returns 0 if the runs are identical, and 4 otherwise.
     pub fn exit_code(&self) -> i32 {
-        if self.parting.is_some() { exit::NONDETERMINISM } else { exit::OK }
+        if self.divergence.is_some() { exit::NONDETERMINISM } else { exit::OK }
     }
 }
 
 /// Compares two runs.
-pub fn diff(session: &Session, a: Side, b: Side) -> Result<DiffResult, Error> {
-    let window = match (a.outcome(session)?, b.outcome(session)?) {
+pub fn diff_runs(session: &Session, a: DiffSide, b: DiffSide) -> Result<DiffResult, Error> {
+    let window = match (a.run_untraced(session)?, b.run_untraced(session)?) {
         (Some(a), Some(b)) => match compare(&RunFingerprint::from(&a), &RunFingerprint::from(&b)) {
             Some(difference) => difference.window,
-            None => return Ok(DiffResult { totals: [a.events, b.events], parting: None }),
+            None => return Ok(DiffResult { entry_counts: [a.events, b.events], divergence: None }),
         },
         _ => 0..u64::MAX,
     };
-    let (a, total_a) = a.entries(session, window.clone())?;
-    let (b, total_b) = b.entries(session, window)?;
-    Ok(DiffResult { totals: [total_a, total_b], parting: find_divergence(&a, &b) })
+    let (a, total_a) = a.trace_entries(session, window.clone())?;
+    let (b, total_b) = b.trace_entries(session, window)?;
+    Ok(DiffResult { entry_counts: [total_a, total_b], divergence: find_divergence(&a, &b) })
 }
 
-impl Side {
+impl DiffSide {
     /// Runs the seed without recording entries. Returns `None` for a recorded run.
-    fn outcome(&self, session: &Session) -> Result<Option<Outcome>, Error> {
-        let Side::Seed(scenario, options) = self else { return Ok(None) };
+    fn run_untraced(&self, session: &Session) -> Result<Option<Outcome>, Error> {
+        let DiffSide::Seed(scenario, options) = self else { return Ok(None) };
         let options = Options { window: 0..0, ..(**options).clone() };
-        run(scenario, session.registry, &options).map(Some).map_err(Error::data)
+        run(scenario, session.registry, &options).map(Some).map_err(Error::invalid_data)
     }
 
     /// Returns the entries in `window` (all entries, for a recorded run) and the run's total number
     /// of entries.
-    fn entries(self, session: &Session, window: Range<u64>) -> Result<(Vec<Entry>, u64), Error> {
+    fn trace_entries(
+        self,
+        session: &Session,
+        window: Range<u64>,
+    ) -> Result<(Vec<DigestEntry>, u64), Error> {
         match self {
-            Side::Seed(scenario, options) => {
+            DiffSide::Seed(scenario, options) => {
                 let options = Options { window, ..*options };
-                let outcome = run(&scenario, session.registry, &options).map_err(Error::data)?;
+                let outcome =
+                    run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
                 Ok((outcome.entries, outcome.events))
             }
-            Side::Recorded(entries) => {
+            DiffSide::Recorded(entries) => {
                 let total = entries.len() as u64;
                 Ok((entries, total))
             }

@@ -22,13 +22,13 @@ fn command_lines(scenario: &Scenario) -> impl Iterator<Item = &str> {
 }
 
 /// Returns whether any node or client of the scenario is an external program.
-pub fn has_programs(scenario: &Scenario) -> bool {
+pub fn has_external_programs(scenario: &Scenario) -> bool {
     command_lines(scenario).next().is_some()
 }
 
 /// Hashes each command's executable and the files among its arguments. Returns `None` if the
 /// scenario has no programs.
-pub fn fingerprint(scenario: &Scenario) -> Option<String> {
+pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
     let files = |line: &str| {
         let words = line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
         let arguments = words.map(Path::new).filter(|path| path.is_file()).map(PathBuf::from);
@@ -37,5 +37,5 @@ pub fn fingerprint(scenario: &Scenario) -> Option<String> {
     let contents =
         command_lines(scenario).flat_map(files).filter_map(|file| std::fs::read(file).ok());
     let hashes: String = contents.map(|bytes| short_hash(&bytes)).collect();
-    has_programs(scenario).then(|| short_hash(hashes.as_bytes()))
+    has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }

@@ -77,7 +77,7 @@ pub fn check_writable(path: &Path, kind: &str) -> Result<(), Error> {
 }
 
 /// Returns the path relative to the current directory if it is inside it, and unchanged otherwise.
-pub fn relative(path: &Path) -> String {
+pub fn relative_to_cwd(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here).unwrap_or(path).display().to_string()
 }

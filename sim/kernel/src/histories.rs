@@ -14,30 +14,30 @@ use judge::recorded::Options;
 
 use crate::error::Error;
 use reading::HistoryReader;
-pub use tally::{Event, Tally};
+pub use tally::{HistoryCheckEvent, HistoryTally};
 
 /// Checks the histories of a file. Each verdict is added to `tally` and passed to `on_event` immediately.
-pub fn check(
+pub fn check_history_file(
     path: &Path,
     options: &Options,
-    tally: &mut Tally,
-    on_event: &mut dyn FnMut(Event<'_>),
+    tally: &mut HistoryTally,
+    on_event: &mut dyn FnMut(HistoryCheckEvent<'_>),
 ) -> Result<(), Error> {
     let mut reading = HistoryReader::new(path, options, tally, on_event);
-    for line in source::lines(path, None)? {
+    for line in source::read_lines(path, None)? {
         reading.push_line(line?)?;
     }
     reading.finish(true)
 }
 
-/// Like [`check`], for a file that is still being written. Returns at the first violation that no later line
+/// Like [`check_history_file`], for a file that is still being written. Returns at the first violation that no later line
 /// can undo, when the history ends, or when the file has not grown for `idle`.
-pub fn follow(
+pub fn follow_history_file(
     path: &Path,
     idle: Duration,
     options: &Options,
-    tally: &mut Tally,
-    on_event: &mut dyn FnMut(Event<'_>),
+    tally: &mut HistoryTally,
+    on_event: &mut dyn FnMut(HistoryCheckEvent<'_>),
 ) -> Result<(), Error> {
-    watch::watch(path, idle, HistoryReader::new(path, options, tally, on_event))
+    watch::check_while_reading(path, idle, HistoryReader::new(path, options, tally, on_event))
 }

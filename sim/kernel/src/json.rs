@@ -9,6 +9,6 @@ pub fn to_string(value: &impl Serialize) -> String {
 }
 
 /// The value as JSON, followed by a newline.
-pub fn line(value: &impl Serialize) -> String {
+pub fn to_json_line(value: &impl Serialize) -> String {
     to_string(value) + "\n"
 }

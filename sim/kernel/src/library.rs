@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use host::settings::nearest;
-use host::text::{self, ReadError, is_toml, quoted};
+use host::settings::suggest_spelling;
+use host::text::{self, ReadError, is_toml, shell_quote};
 
 pub use incidents::IncidentEntry;
-use seed::doc::{Doc, Item, Problem, Value};
-use seed::registry::{Builtin, Registry, unknown};
-use seed::scenario::{FULL, OPTIONAL_KEYS, Scenario, canonical_key};
+use seed::doc::{LocatedValue, Problem, RawValue, TomlDoc};
+use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
+use seed::scenario::{FULL_SCALE_TABLE, OPTIONAL_KEYS, Scenario, canonical_key};
 
 /// Why a scenario could not be loaded.
 #[derive(Debug)]
@@ -44,12 +44,18 @@ pub struct Library {
 
 impl Library {
     /// Creates a library for the project that contains the current directory, searching upwards.
-    pub fn find(registry: &'static Registry) -> Library {
+    pub fn discover(registry: &'static Registry) -> Library {
         let here = std::env::current_dir().ok();
         let root = here.as_deref().into_iter().flat_map(Path::ancestors);
         let scenarios = Path::new(registry.home()).join("scenarios");
         let root = root.map(Path::to_path_buf).find(|dir| dir.join(&scenarios).is_dir());
         Library { registry, root }
+    }
+
+    /// The released name of [`Self::discover`].
+    #[doc(hidden)]
+    pub fn find(registry: &'static Registry) -> Library {
+        Self::discover(registry)
     }
 
     /// Creates a library that has only the files compiled into the program.
@@ -64,8 +70,14 @@ impl Library {
 
     /// The `results` directory: in the project root, or in the registry's home directory if it sets
     /// one.
-    pub fn results(&self) -> Option<PathBuf> {
+    pub fn results_dir(&self) -> Option<PathBuf> {
         self.root.as_ref().map(|root| root.join(self.registry.home).join("results"))
+    }
+
+    /// The released name of [`Self::results_dir`].
+    #[doc(hidden)]
+    pub fn results(&self) -> Option<PathBuf> {
+        self.results_dir()
     }
 
     /// Returns a subdirectory of the registry's home directory, if it exists.
@@ -75,13 +87,19 @@ impl Library {
     }
 
     /// Maps each name in a subdirectory to its path, or to `None` if the file is compiled in.
-    fn files(&self, dir: &str, builtin: &[Builtin]) -> BTreeMap<String, Option<PathBuf>> {
+    fn paths_by_name(
+        &self,
+        dir: &str,
+        builtin: &[EmbeddedFile],
+    ) -> BTreeMap<String, Option<PathBuf>> {
         let is_reports = dir == self.reports_dir();
         let Some(dir) = self.subdirectory(dir) else {
             return builtin_files(builtin, dir).map(|(name, _)| (name.to_string(), None)).collect();
         };
         let paths = fs::read_dir(dir).into_iter().flatten().filter_map(|e| Some(e.ok()?.path()));
-        let stem = |path: &Path| text::stem(path.file_name()?.to_str()?).map(str::to_string);
+        let stem = |path: &Path| {
+            text::strip_toml_extension(path.file_name()?.to_str()?).map(str::to_string)
+        };
         let mut paths: Vec<PathBuf> = paths.collect();
         // Sort lowercase `.toml` last, because the last path for a name wins.
         paths.sort_by_key(|path| (path.extension().is_some_and(|e| e == "toml"), path.clone()));
@@ -96,28 +114,46 @@ impl Library {
             .collect()
     }
 
-    fn names(&self, dir: &str, builtin: &[Builtin]) -> Vec<String> {
-        self.files(dir, builtin).into_keys().collect()
+    fn names_in(&self, dir: &str, builtin: &[EmbeddedFile]) -> Vec<String> {
+        self.paths_by_name(dir, builtin).into_keys().collect()
     }
 
     /// Returns the names of all scenarios.
     pub fn scenario_names(&self) -> Vec<String> {
-        self.names("scenarios", &self.registry.scenarios)
+        self.names_in("scenarios", &self.registry.scenarios)
     }
 
     /// Returns the names of all published reports that have a layout.
+    pub fn report_names(&self) -> Vec<String> {
+        self.names_in(self.reports_dir(), &self.registry.documents)
+    }
+
+    /// The released name of [`Self::report_names`].
+    #[doc(hidden)]
     pub fn document_names(&self) -> Vec<String> {
-        self.names(self.reports_dir(), &self.registry.documents)
+        self.report_names()
     }
 
     /// Returns the file name and text of a report's layout.
-    pub fn document(&self, name: &str) -> Result<(String, String), LoadError> {
+    pub fn report_layout_text(&self, name: &str) -> Result<(String, String), LoadError> {
         self.read_named(self.reports_dir(), &self.registry.documents, self.registry.report(name).0)
     }
 
+    /// The released name of [`Self::report_layout_text`].
+    #[doc(hidden)]
+    pub fn document(&self, name: &str) -> Result<(String, String), LoadError> {
+        self.report_layout_text(name)
+    }
+
     /// The title of a report; `None` if its file cannot be read.
-    pub fn document_title(&self, name: &str) -> Option<String> {
+    pub fn report_title(&self, name: &str) -> Option<String> {
         self.title_in(self.reports_dir(), &self.registry.documents, self.registry.report(name).0)
+    }
+
+    /// The released name of [`Self::report_title`].
+    #[doc(hidden)]
+    pub fn document_title(&self, name: &str) -> Option<String> {
+        self.report_title(name)
     }
 
     /// The name of the reports directory, which may still be the legacy `documents`.
@@ -126,13 +162,19 @@ impl Library {
     }
 
     /// The title of a scenario; `None` if its file cannot be read.
-    pub fn title(&self, name: &str) -> Option<String> {
+    pub fn scenario_title(&self, name: &str) -> Option<String> {
         self.title_in("scenarios", &self.registry.scenarios, name)
+    }
+
+    /// The released name of [`Self::scenario_title`].
+    #[doc(hidden)]
+    pub fn title(&self, name: &str) -> Option<String> {
+        self.scenario_title(name)
     }
 
     /// Returns the names of all studies.
     pub fn study_names(&self) -> Vec<String> {
-        self.names("studies", &self.registry.studies)
+        self.names_in("studies", &self.registry.studies)
     }
 
     /// Returns whether this is the name of a study, or the path of a study file. A study file has
@@ -144,7 +186,7 @@ impl Library {
         let doc = self
             .study_text(name_or_path)
             .ok()
-            .and_then(|text| Doc::parse(name_or_path, &text, "").ok());
+            .and_then(|text| TomlDoc::parse(name_or_path, &text, "").ok());
         doc.is_some_and(|doc| doc.get("scenario").is_some())
     }
 
@@ -155,29 +197,29 @@ impl Library {
 
     /// The text of a study's file.
     pub fn study_text(&self, name_or_path: &str) -> Result<String, LoadError> {
-        Ok(self.study_file(name_or_path)?.2)
+        Ok(self.read_study_file(name_or_path)?.2)
     }
 
     /// Returns the name, file name and text of a study.
-    pub(crate) fn study_file(
+    pub(crate) fn read_study_file(
         &self,
         name_or_path: &str,
     ) -> Result<(String, String, String), LoadError> {
         if is_toml(name_or_path) {
             let path = Path::new(name_or_path);
             let name = path.file_stem().and_then(|s| s.to_str()).unwrap_or("study");
-            return Ok((name.to_string(), name_or_path.to_string(), read(path)?));
+            return Ok((name.to_string(), name_or_path.to_string(), read_text_file(path)?));
         }
         let (file, text) = self.read_named("studies", &self.registry.studies, name_or_path)?;
         Ok((name_or_path.to_string(), file, text))
     }
 
-    fn title_in(&self, dir: &str, builtin: &[Builtin], name: &str) -> Option<String> {
+    fn title_in(&self, dir: &str, builtin: &[EmbeddedFile], name: &str) -> Option<String> {
         let (file, text) = self.read_named(dir, builtin, name).ok()?;
-        let doc = Doc::parse(&file, &text, "").ok()?;
+        let doc = TomlDoc::parse(&file, &text, "").ok()?;
         match &doc.get("title")?.value {
-            Value::One(title) => Some(title.clone()),
-            Value::Many(_) => None,
+            RawValue::One(title) => Some(title.clone()),
+            RawValue::Many(_) => None,
         }
     }
 
@@ -185,25 +227,28 @@ impl Library {
     fn read_named(
         &self,
         dir: &str,
-        builtin: &[Builtin],
+        builtin: &[EmbeddedFile],
         name: &str,
     ) -> Result<(String, String), LoadError> {
-        let files = self.files(dir, builtin);
+        let files = self.paths_by_name(dir, builtin);
         let Some(path) = files.get(name) else {
             let mut names: Vec<String> = files.into_keys().collect();
             if dir == "scenarios" {
-                let incidents = self.names(INCIDENTS, builtin);
+                let incidents = self.names_in(INCIDENTS_DIR, builtin);
                 if incidents.iter().any(|other| other == name) {
-                    return self.read_named(INCIDENTS, builtin, name);
+                    return self.read_named(INCIDENTS_DIR, builtin, name);
                 }
                 names.extend(incidents);
             }
             let kind = if dir == "studies" { "study" } else { dir.trim_end_matches('s') };
-            return Err(LoadError::Usage(format!("unknown {kind} `{name}`{}", hint(name, &names))));
+            return Err(LoadError::Usage(format!(
+                "unknown {kind} `{name}`{}",
+                unknown_name_hint(name, &names)
+            )));
         };
         let file = format!("{}/{dir}/{name}.toml", self.registry.home());
         let text = match path {
-            Some(path) => read(path)?,
+            Some(path) => read_text_file(path)?,
             None => builtin_files(builtin, dir)
                 .find(|(n, _)| *n == name)
                 .expect("the name is among the built-in files")
@@ -222,25 +267,25 @@ impl Library {
         let (name, file, text) = if is_toml(name_or_path) {
             let path = Path::new(name_or_path);
             let name = path.file_stem().and_then(|s| s.to_str()).unwrap_or("scenario");
-            (name.to_string(), name_or_path.to_string(), read(path)?)
+            (name.to_string(), name_or_path.to_string(), read_text_file(path)?)
         } else {
             let (file, text) =
                 self.read_named("scenarios", &self.registry.scenarios, name_or_path)?;
             (name_or_path.to_string(), file, text)
         };
-        let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
-        let mut doc = self.resolve_like(doc, name_or_path)?;
+        let doc = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
+        let mut doc = self.resolve_inheritance(doc, name_or_path)?;
         // A path without a directory is relative to the current directory.
         let dir = Path::new(&file).parent().filter(|dir| !dir.as_os_str().is_empty());
         let root = self.root().filter(|_| !is_toml(name_or_path)).unwrap_or(Path::new(""));
         let here = root.join(dir.unwrap_or(Path::new(".")));
         let here = std::path::absolute(here).unwrap_or_default();
-        doc.fill(HERE, &here.display().to_string());
-        expand_program(&mut doc);
+        doc.replace_in_values(HERE_PLACEHOLDER, &here.display().to_string());
+        expand_program_shorthand(&mut doc);
         for (key, value) in sets {
             match key.as_str() {
                 "profile" => doc.set(key, value),
-                name if machine::MEASURED_KEYS.contains(&name) => {
+                name if machine::MEASURED_COSTS_KEYS.contains(&name) => {
                     doc.set("profile.measured", value)
                 }
                 _ => {}
@@ -248,12 +293,12 @@ impl Library {
         }
         self.add_profile(&mut doc)?;
         let mut full = doc.clone();
-        full.raise(FULL);
+        full.promote_table(FULL_SCALE_TABLE);
         full.set("scale", "1");
-        if doc.has_table(FULL) {
+        if doc.has_table(FULL_SCALE_TABLE) {
             // Report errors in `[full]` even if full scale was not requested.
             Scenario::read(&name, &full, self.registry).map_err(LoadError::Data)?;
-            let model_scale = machine::scalar(&doc, "scale").unwrap_or_default();
+            let model_scale = machine::scalar_value(&doc, "scale").unwrap_or_default();
             for (_, scale) in sets.iter().filter(|(key, _)| key == "scale") {
                 if *scale != "1" && *scale != model_scale {
                     let text = format!(
@@ -267,11 +312,11 @@ impl Library {
                 doc = full;
             }
         }
-        let read = |doc: &Doc| {
+        let read = |doc: &TomlDoc| {
             let mut scenario =
                 Scenario::read(&name, doc, self.registry).map_err(LoadError::Data)?;
             if let Some(fix) = scenario.shows.as_mut().and_then(|shows| shows.cure.as_mut()) {
-                resolve_adjacent(name_or_path, fix);
+                resolve_sibling_file(name_or_path, fix);
             }
             Ok(scenario)
         };
@@ -281,7 +326,7 @@ impl Library {
         }
         let known: Vec<&str> = base.effective.iter().map(|e| e.key.as_str()).collect();
         for (key, value) in sets {
-            doc.set(&resolve_key(key, &known)?, value);
+            doc.set(&resolve_set_key(key, &known)?, value);
         }
         read(&doc)
     }
@@ -289,11 +334,14 @@ impl Library {
 
 /// The directory of scenarios that recreate published incidents. They are loaded by name like any
 /// other, but `sweep all` skips them.
-const INCIDENTS: &str = "scenarios/incidents";
+const INCIDENTS_DIR: &str = "scenarios/incidents";
 
 /// Returns the built-in files of a directory. The names of built-in files in a nested directory
 /// have that directory as a prefix.
-fn builtin_files<'a>(builtin: &'a [Builtin], dir: &'a str) -> impl Iterator<Item = Builtin> + 'a {
+fn builtin_files<'a>(
+    builtin: &'a [EmbeddedFile],
+    dir: &'a str,
+) -> impl Iterator<Item = EmbeddedFile> + 'a {
     let inner = dir.split_once('/').map_or("", |(_, inner)| inner);
     builtin.iter().filter_map(move |(path, text)| {
         let (prefix, name) = path.split_once('/').unwrap_or(("", path));
@@ -302,24 +350,29 @@ fn builtin_files<'a>(builtin: &'a [Builtin], dir: &'a str) -> impl Iterator<Item
 }
 
 /// The placeholder in a scenario's values that expands to the directory of its file.
-const HERE: &str = "{here}";
+const HERE_PLACEHOLDER: &str = "{here}";
 
 /// Expands `cluster.program`, a shorthand for the node that runs a command. Its value is a command
 /// line or a list of arguments.
-fn expand_program(doc: &mut Doc) {
-    let Some(Item { value, place }) = doc.get("cluster.program").cloned() else { return };
+fn expand_program_shorthand(doc: &mut TomlDoc) {
+    let Some(LocatedValue { value, place }) = doc.get("cluster.program").cloned() else { return };
     let line = match value {
-        Value::One(line) => line,
-        Value::Many(words) => words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+        RawValue::One(line) => line,
+        RawValue::Many(words) => {
+            words.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" ")
+        }
     };
     for (key, text) in [("cluster.node", "program"), ("cluster.config.run", &line)] {
-        doc.derive(key, Item { value: Value::One(text.to_string()), place: place.clone() });
+        doc.set_if_absent(
+            key,
+            LocatedValue { value: RawValue::One(text.to_string()), place: place.clone() },
+        );
     }
 }
 
 /// If `path` is a TOML file and a file for `name` exists next to it, replaces `name` with that
 /// file's path.
-pub(crate) fn resolve_adjacent(path: &str, name: &mut String) {
+pub(crate) fn resolve_sibling_file(path: &str, name: &mut String) {
     let other = if is_toml(name) { name.clone() } else { format!("{name}.toml") };
     let file = Path::new(path).with_file_name(other);
     if is_toml(path) && file.is_file() {
@@ -329,11 +382,11 @@ pub(crate) fn resolve_adjacent(path: &str, name: &mut String) {
 
 /// Returns the suggestion to append to an unknown name: the names that it is a prefix of, or else
 /// the closest name, or else all names.
-fn hint(name: &str, names: &[String]) -> String {
+fn unknown_name_hint(name: &str, names: &[String]) -> String {
     let has_prefix = |n: &&str| !name.is_empty() && n.starts_with(name);
     let completions: Vec<&str> = names.iter().map(String::as_str).filter(has_prefix).collect();
     let near = match completions[..] {
-        [] => nearest(name, names.iter().map(String::as_str)),
+        [] => suggest_spelling(name, names.iter().map(String::as_str)),
         [one] => Some(one),
         _ => return format!("; names with that prefix: {}", completions.join(", ")),
     };
@@ -347,7 +400,7 @@ fn hint(name: &str, names: &[String]) -> String {
     }
 }
 
-fn read(path: &Path) -> Result<String, LoadError> {
+fn read_text_file(path: &Path) -> Result<String, LoadError> {
     text::read(path).map_err(|why| match why {
         ReadError::Io(text) => LoadError::Io(text),
         ReadError::Data(problem) => LoadError::Data(vec![problem]),
@@ -359,7 +412,7 @@ const LISTED_KEYS_MAX: usize = 8;
 
 /// Resolves a `--set` key to a full key: an exact match, the `value` of a profile constant, or the
 /// only key with that suffix.
-fn resolve_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
+fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
     let current_name = canonical_key(key);
     let key = current_name.as_str();
     let constant = format!("{key}.value");
@@ -386,7 +439,7 @@ fn resolve_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
                 |k: &str| k.trim_end_matches(".value").rsplit('.').next().map(str::to_string);
             let lasts: Vec<String> = known.iter().filter_map(|k| last(k)).collect();
             let all = known.iter().copied().chain(lasts.iter().map(String::as_str));
-            let unknown = unknown("key", key, all);
+            let unknown = unknown_name_error("key", key, all);
             Err(LoadError::Usage(format!("--set: {unknown} (`show` lists all keys)")))
         }
         many => {
@@ -397,14 +450,16 @@ fn resolve_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
 }
 
 /// Returns the full key that `--set` resolves `key` to, or `None` if it is unknown or ambiguous.
-pub fn whole_key(scenario: &Scenario, key: &str) -> Option<String> {
+pub fn full_set_key(scenario: &Scenario, key: &str) -> Option<String> {
     let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
-    resolve_key(key, &known).ok()
+    resolve_set_key(key, &known).ok()
 }
 
 // Released names.
 #[doc(hidden)]
 pub use self::IncidentEntry as Told;
+#[doc(hidden)]
+pub use self::full_set_key as whole_key;
 
 #[cfg(test)]
 mod tests {
@@ -436,11 +491,11 @@ mod tests {
     #[test]
     fn hint_suggests_completions_and_close_matches() {
         let names = ["fast_path_loses", "leader_crash", "leader_crash_elects"].map(str::to_string);
-        assert_eq!(hint("fast", &names), "; did you mean `fast_path_loses`?");
+        assert_eq!(unknown_name_hint("fast", &names), "; did you mean `fast_path_loses`?");
         let both = "; names with that prefix: leader_crash, leader_crash_elects";
-        assert_eq!(hint("leader", &names), both);
-        assert_eq!(hint("laeder_crash", &names), "; did you mean `leader_crash`?");
-        assert!(hint("", &names).starts_with("; expected one of: "));
-        assert_eq!(hint("dir/mine.txt", &names), "; a file path must end in .toml");
+        assert_eq!(unknown_name_hint("leader", &names), both);
+        assert_eq!(unknown_name_hint("laeder_crash", &names), "; did you mean `leader_crash`?");
+        assert!(unknown_name_hint("", &names).starts_with("; expected one of: "));
+        assert_eq!(unknown_name_hint("dir/mine.txt", &names), "; a file path must end in .toml");
     }
 }

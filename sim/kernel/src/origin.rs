@@ -13,17 +13,17 @@ use seed::scenario::Scenario;
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::external_programs::fingerprint;
+use crate::external_programs::external_programs_hash;
 use crate::files::write_atomically;
 use crate::hash::{build_hash, scenario_digest, short_hash};
 
 /// The first line of the file that accompanies a list of failed seeds.
-const FILE_HEADER: &str = "origin 1";
+const SIDECAR_HEADER: &str = "origin 1";
 
 /// The version, build and scenario values that a run depends on, besides its seed and options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
-pub struct Origin {
+pub struct RunOrigin {
     /// The version of Wavetank.
     pub version: String,
     /// A hash of the executable and of any programs under test. The version alone does not change
@@ -34,51 +34,51 @@ pub struct Origin {
 }
 
 /// Shortens the hash of the executable, which may be followed by that of the programs under test, to
-/// the 16 digits of [`Origin::build`].
+/// the 16 digits of [`RunOrigin::build`].
 pub(crate) fn build_id(hashes: &str) -> String {
-    const EXECUTABLE_DIGITS: usize = 32;
-    if hashes.len() > EXECUTABLE_DIGITS {
+    const EXECUTABLE_HASH_DIGITS: usize = 32;
+    if hashes.len() > EXECUTABLE_HASH_DIGITS {
         short_hash(hashes.as_bytes())
     } else {
         hashes.chars().take(16).collect()
     }
 }
 
-impl Origin {
+impl RunOrigin {
     /// Returns the origin of a run of `scenario` by this executable.
-    pub fn current(scenario: &Scenario) -> Origin {
+    pub fn current(scenario: &Scenario) -> RunOrigin {
         let values = scenario_digest(scenario, |_| true);
         let version = env!("CARGO_PKG_VERSION").to_string();
-        let programs = fingerprint(scenario).unwrap_or_default();
+        let programs = external_programs_hash(scenario).unwrap_or_default();
         let build =
             build_hash().map_or("unknown".to_string(), |hash| build_id(&(hash + &programs)));
-        Origin { version, build, scenario: values.hex()[..16].to_string() }
+        RunOrigin { version, build, scenario: values.hex()[..16].to_string() }
     }
 
     /// Reads the origin from the `[envelope]` of a plan. Plans from earlier versions do not record
     /// a build.
-    pub fn of_plan(envelope: &BTreeMap<String, String>) -> Origin {
+    pub fn from_plan_envelope(envelope: &BTreeMap<String, String>) -> RunOrigin {
         let part = |name| envelope.get(name).map_or("unknown", String::as_str).to_string();
-        Origin { version: part("tool"), build: part("build"), scenario: part("scenario") }
+        RunOrigin { version: part("tool"), build: part("build"), scenario: part("scenario") }
     }
 
     /// Formats the origin as the argument of `--recorded-by`.
-    pub fn token(&self) -> String {
+    pub fn to_recorded_by_arg(&self) -> String {
         format!("{}:{}:{}", self.version, self.build, self.scenario)
     }
 
-    /// Parses a [`token`](Origin::token).
-    pub fn parse(token: &str) -> Result<Origin, String> {
+    /// Parses a [`to_recorded_by_arg`](RunOrigin::to_recorded_by_arg).
+    pub fn parse(token: &str) -> Result<RunOrigin, String> {
         let parts: Vec<String> = token.split(':').map(str::to_string).collect();
         let [version, build, scenario] = parts
             .try_into()
             .map_err(|_| format!("expected VERSION:BUILD:SCENARIO_HASH, found `{token}`"))?;
-        Ok(Origin { version, build, scenario })
+        Ok(RunOrigin { version, build, scenario })
     }
 
     /// Formats the warning for a `failure` that was recorded under this origin, and did not recur
     /// under `current`.
-    pub fn not_reproduced(&self, failure: &str, current: &Origin) -> String {
+    pub fn not_reproduced_warning(&self, failure: &str, current: &RunOrigin) -> String {
         let other_build = (&self.version, &self.build) != (&current.version, &current.build);
         let changed = match (other_build, self.scenario != current.scenario) {
             (true, false) => "another build",
@@ -101,7 +101,7 @@ impl Origin {
     }
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for RunOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "version {}, build {}, scenario {}", self.version, self.build, self.scenario)
     }
@@ -109,43 +109,45 @@ impl fmt::Display for Origin {
 
 /// Returns `FILE.origin` for the seed list `FILE`. Origins are stored separately so that scripts
 /// can easily read the list.
-fn sidecar_path(seeds: &Path) -> PathBuf {
+fn origin_sidecar_path(seeds: &Path) -> PathBuf {
     seeds.with_added_extension("origin")
 }
 
 /// Writes the `.origin` file of a seed list, with one line per scenario. Does nothing if the list
 /// is a pipe or a device.
-pub fn write_sidecar<'a>(
+pub fn write_origin_sidecar<'a>(
     seeds: &Path,
-    origins: impl Iterator<Item = (&'a str, &'a Origin)>,
+    origins: impl Iterator<Item = (&'a str, &'a RunOrigin)>,
 ) -> Result<(), Error> {
     if !seeds.symlink_metadata().is_ok_and(|file| file.is_file()) {
         return Ok(());
     }
-    let line = |(name, origin): (&str, &Origin)| format!("{} {name}\n", origin.token());
+    let line =
+        |(name, origin): (&str, &RunOrigin)| format!("{} {name}\n", origin.to_recorded_by_arg());
     let lines: String = origins.map(line).collect();
-    write_atomically(&sidecar_path(seeds), &format!("{FILE_HEADER}\n{lines}"))
+    write_atomically(&origin_sidecar_path(seeds), &format!("{SIDECAR_HEADER}\n{lines}"))
 }
 
 /// Reads the origins of a seed list, by scenario. The map is empty if there is no `.origin` file,
 /// as for a hand-written list.
-pub(crate) fn read_sidecar(seeds: &Path) -> Result<BTreeMap<String, Origin>, Error> {
-    let path = sidecar_path(seeds);
+pub(crate) fn read_origin_sidecar(seeds: &Path) -> Result<BTreeMap<String, RunOrigin>, Error> {
+    let path = origin_sidecar_path(seeds);
     if !path.is_file() {
         return Ok(BTreeMap::new());
     }
     let invalid =
-        |number: u64, why: &str| Error::data(format!("{}:{number}: {why}", path.display()));
+        |number: u64, why: &str| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
     let text = host::text::read(&path)?;
     let mut lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
-    if lines.next().is_none_or(|(_, header)| header != FILE_HEADER) {
-        let why =
-            format!("expected `{FILE_HEADER}`; use the version that wrote this file, or delete it");
+    if lines.next().is_none_or(|(_, header)| header != SIDECAR_HEADER) {
+        let why = format!(
+            "expected `{SIDECAR_HEADER}`; use the version that wrote this file, or delete it"
+        );
         return Err(invalid(1, &why));
     }
     let entry = |(number, line): (u64, &str)| {
         let (token, name) = line.split_once(' ').unwrap_or((line, ""));
-        Ok((name.to_string(), Origin::parse(token).map_err(|why| invalid(number, &why))?))
+        Ok((name.to_string(), RunOrigin::parse(token).map_err(|why| invalid(number, &why))?))
     };
     lines.map(entry).collect()
 }

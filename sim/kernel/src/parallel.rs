@@ -15,25 +15,25 @@ use crate::session::Session;
 
 /// A cancellation callback, polled before each work item. Once it returns true, no more work
 /// starts.
-pub type Stop<'a> = &'a (dyn Fn() -> bool + Sync);
+pub type ShouldStopFn<'a> = &'a (dyn Fn() -> bool + Sync);
 
 /// Locks a mutex, ignoring poisoning. Use it only for data that a panic cannot leave half updated.
-pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the requested number of concurrent jobs, or by default one per core.
-pub fn jobs(requested: Option<u16>) -> usize {
+pub fn jobs_or_cpu_count(requested: Option<u16>) -> usize {
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
     requested.map_or_else(cores, usize::from)
 }
 
 /// Calls `work` for each index in `0..count` on up to `threads` threads, and passes each result to
 /// `on_result` on the calling thread. No item starts once `stop` returns true.
-pub fn for_each<T: Send>(
+pub fn parallel_for_each<T: Send>(
     count: usize,
     threads: usize,
-    stop: Stop<'_>,
+    stop: ShouldStopFn<'_>,
     work: impl Fn(usize) -> T + Sync,
     mut on_result: impl FnMut(usize, T),
 ) {
@@ -60,22 +60,22 @@ pub fn for_each<T: Send>(
 
 /// Runs scenarios on all cores and returns their outcomes by index. Runs that `stop` cancelled are
 /// omitted. `progress` receives the numbers of finished and failed runs.
-pub fn run_all(
+pub fn run_scenarios_parallel(
     session: &Session,
     requests: &[(&Arc<Scenario>, Options)],
-    stop: Stop<'_>,
+    stop: ShouldStopFn<'_>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<BTreeMap<usize, Outcome>, Error> {
     let mut done = BTreeMap::new();
     let mut failed = 0;
     let run_one = |i: usize| run(requests[i].0, session.registry, &requests[i].1);
     progress(0, 0);
-    for_each(requests.len(), jobs(None), stop, run_one, |i, outcome| {
+    parallel_for_each(requests.len(), jobs_or_cpu_count(None), stop, run_one, |i, outcome| {
         failed += u64::from(outcome.as_ref().is_ok_and(Outcome::failed));
         done.insert(i, outcome);
         progress(done.len() as u64, failed);
     });
-    done.into_iter().map(|(i, outcome)| Ok((i, outcome.map_err(Error::data)?))).collect()
+    done.into_iter().map(|(i, outcome)| Ok((i, outcome.map_err(Error::invalid_data)?))).collect()
 }
 
 #[cfg(test)]
@@ -86,7 +86,7 @@ mod tests {
     fn each_item_runs_once_and_none_starts_after_stop() {
         let mut results = BTreeMap::new();
         let started = AtomicUsize::new(0);
-        for_each(
+        parallel_for_each(
             100,
             3,
             &|| false,
@@ -97,7 +97,7 @@ mod tests {
         );
         assert!(results.len() == 100 && results.iter().all(|(i, square)| i * i == *square));
         let stop = || started.load(Ordering::SeqCst) >= 5;
-        for_each(100, 1, &stop, |_| started.fetch_add(1, Ordering::SeqCst), |_, _| ());
+        parallel_for_each(100, 1, &stop, |_| started.fetch_add(1, Ordering::SeqCst), |_, _| ());
         assert_eq!(started.load(Ordering::SeqCst), 5);
     }
 }

@@ -1,54 +1,56 @@
 //! Replays a recorded failure. The `[expect]` table of a plan records how it failed and under which
-//! origin. If the failure does not recur, a [`Replay`] reports what has changed since.
+//! origin. If the failure does not recur, a [`ReplayComparison`] reports what has changed since.
 
 use std::path::{Path, PathBuf};
 
 use seed::outcome::{Outcome, exit};
-use seed::plan::{Expect, Plan};
+use seed::plan::{ExpectedOutcome, Plan};
 use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::Serialize;
 
-use crate::changes::Changes;
+use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::files::write_atomically;
-use crate::origin::Origin;
+use crate::origin::RunOrigin;
 use crate::saved_plans;
 use crate::session::Session;
 use crate::shrink::{Failure as Kind, ShrinkResult};
 
 /// Returns the plan that replays a run exactly: the faults that fired, and an `[expect]` table if
 /// the run failed.
-pub fn exact_plan(
+pub fn exact_replay_plan(
     session: &Session,
-    changes: &Changes,
+    changes: &RunOverrides,
     scenario: &Scenario,
     options: &Options,
     outcome: &Outcome,
 ) -> Result<Plan, Error> {
     let expect = Kind::of(outcome, scenario)
-        .map(|kind| expect(&session.root(), changes, scenario, &kind, &outcome.digest))
+        .map(|kind| {
+            build_expect_table(&session.project_root(), changes, scenario, &kind, &outcome.digest)
+        })
         .transpose()?;
     let Plan { mask, sky, load, .. } = options.plan.clone().unwrap_or_default();
     Ok(Plan { mask, sky, load, branch: options.branch, expect, ..outcome.plan() })
 }
 
-fn expect(
+fn build_expect_table(
     root: &Path,
-    changes: &Changes,
+    changes: &RunOverrides,
     scenario: &Scenario,
     kind: &Kind,
     digest: &str,
-) -> Result<Expect, Error> {
-    Ok(Expect {
+) -> Result<ExpectedOutcome, Error> {
+    Ok(ExpectedOutcome {
         check: kind.check.clone(),
         class: kind.class.word().to_string(),
-        plants: changes.plants.clone(),
-        sets: changes.sets.iter().map(|(key, value)| format!("{key}={value}")).collect(),
-        mute: changes.mute.clone(),
+        plants: changes.injected_bugs.clone(),
+        sets: changes.settings.iter().map(|(key, value)| format!("{key}={value}")).collect(),
+        mute: changes.muted_checks.clone(),
         weave: changes.interleaving,
         digest: digest.to_string(),
-        envelope: saved_plans::envelope(root, scenario)?,
+        envelope: saved_plans::current_envelope(root, scenario)?,
     })
 }
 
@@ -59,49 +61,50 @@ pub struct SavedPlan {
     /// The file, relative to the project's root unless it is absolute.
     pub path: PathBuf,
     /// The command-line options that replay the plan.
-    pub changes: Changes,
+    pub replay_options: RunOverrides,
 }
 
 /// Writes the smallest plan of a seed that was shrunk under `changes`. It goes to `directory` if
 /// given, or else to the saved plans of the project at `root`.
-pub fn save_shrunk(
+pub fn save_shrunk_plan(
     root: &Path,
     directory: Option<&Path>,
-    changes: &Changes,
+    changes: &RunOverrides,
     result: &ShrinkResult,
 ) -> Result<SavedPlan, Error> {
-    let best = &result.best;
-    let mut changes = Changes { interleaving: best.case.weave, ..changes.clone() };
-    let expect = expect(root, &changes, &result.scenario, &result.failure, &best.digest)?;
+    let best = &result.smallest_case;
+    let mut changes = RunOverrides { interleaving: best.case.weave, ..changes.clone() };
+    let expect =
+        build_expect_table(root, &changes, &result.scenario, &result.failure, &best.digest)?;
     let plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
-    let path = saved_plans::path(root, &plan, directory)?;
-    write_atomically(&root.join(&path), &plan.artifact())?;
-    changes.plan = Some(path.clone());
-    Ok(SavedPlan { path, changes })
+    let path = saved_plans::choose_plan_path(root, &plan, directory)?;
+    write_atomically(&root.join(&path), &plan.to_toml())?;
+    changes.plan_path = Some(path.clone());
+    Ok(SavedPlan { path, replay_options: changes })
 }
 
 /// A run compared with the recorded failure that it replays.
 #[derive(Clone, Debug, Serialize)]
-pub struct Replay {
+pub struct ReplayComparison {
     /// A description of the failure, used as the subject of the warning.
     #[serde(skip)]
     what: String,
-    recorded: Origin,
+    recorded: RunOrigin,
     #[serde(skip)]
-    here: Origin,
+    here: RunOrigin,
     same_origin: bool,
     reproduced: bool,
 }
 
-impl Replay {
+impl ReplayComparison {
     /// Compares `outcome` with the failure recorded by the plan or `--recorded-by`. Returns `None`
     /// if there is no such record.
     pub fn of(
-        recorded_by: Option<&Origin>,
-        expect: Option<&Expect>,
+        recorded_by: Option<&RunOrigin>,
+        expect: Option<&ExpectedOutcome>,
         scenario: &Scenario,
         outcome: &Outcome,
-    ) -> Option<Replay> {
+    ) -> Option<ReplayComparison> {
         let failure = Kind::of(outcome, scenario);
         let (what, recorded, reproduced) = match (recorded_by, expect) {
             (Some(origin), _) => (
@@ -111,18 +114,18 @@ impl Replay {
             ),
             (None, Some(expect)) => (
                 format!("this plan's failure ({}, {})", expect.check, expect.class),
-                Origin::of_plan(&expect.envelope),
+                RunOrigin::from_plan_envelope(&expect.envelope),
                 failure.is_some_and(|f| f.check == expect.check && f.class.word() == expect.class),
             ),
             (None, None) => return None,
         };
-        let here = Origin::current(scenario);
+        let here = RunOrigin::current(scenario);
         let same_origin = recorded == here;
-        Some(Replay { what, recorded, here, same_origin, reproduced })
+        Some(ReplayComparison { what, recorded, here, same_origin, reproduced })
     }
 
     /// Returns a warning for the user if the failure did not recur.
-    pub fn warning(&self) -> Option<String> {
-        (!self.reproduced).then(|| self.recorded.not_reproduced(&self.what, &self.here))
+    pub fn not_reproduced_warning(&self) -> Option<String> {
+        (!self.reproduced).then(|| self.recorded.not_reproduced_warning(&self.what, &self.here))
     }
 }

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use seed::evidence::{Mistake, Operation};
+use seed::evidence::{TestMistake, ViolationOperation};
 use seed::outcome::{
-    Class, Examined, Excuse, FaultTally, IneffectiveFault, SymptomResult, Verdict, Violation,
+    Excuse, FailureClass, FaultTally, IneffectiveFault, OutcomeWithEvidence, SymptomResult,
+    Verdict, Violation,
 };
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ pub struct SeedResult {
     /// The verdict.
     pub verdict: Verdict,
     /// The class of failure, if the seed failed.
-    pub class: Option<Class>,
+    pub class: Option<FailureClass>,
     /// The violated invariants. The first determines the class.
     pub violations: Vec<Violation>,
     /// The run's digest; empty if the seed could not be run.
@@ -37,7 +38,7 @@ pub struct SeedResult {
     /// The unit of every metric.
     pub units: BTreeMap<String, String>,
     /// How often each `sometimes` check was reached.
-    pub sometimes: Vec<Sometimes>,
+    pub sometimes: Vec<SometimesCount>,
     /// Statistics for each kind of fault.
     pub faults: Vec<FaultTally>,
     /// The scenario's symptoms, and whether each was seen.
@@ -46,10 +47,10 @@ pub struct SeedResult {
     pub cure: Option<Box<SeedResult>>,
     /// Further details, present only if the seed ran.
     #[serde(flatten)]
-    pub details: Option<Details>,
+    pub details: Option<SeedDetails>,
     /// Whether a second run gave the same result; `None` without a second run.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub again: Option<Rerun>,
+    pub again: Option<RerunComparison>,
     /// The pairs of node state and fault that occurred, if coverage was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub coverage: Option<Vec<(String, String)>>,
@@ -67,7 +68,7 @@ pub struct SeedResult {
 /// The evidence and bookkeeping of a seed that ran.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Details {
+pub struct SeedDetails {
     /// Planned faults that had no effect.
     #[serde(default)]
     pub idle: Vec<IneffectiveFault>,
@@ -82,7 +83,7 @@ pub struct Details {
     pub charged: Vec<String>,
     /// Counts of what the checks examined, such as acknowledged writes.
     #[serde(default)]
-    pub checked: Vec<Checked>,
+    pub checked: Vec<CheckedItemCount>,
     /// Checks that saw no relevant event.
     #[serde(default)]
     pub not_exercised: Vec<String>,
@@ -90,16 +91,16 @@ pub struct Details {
     #[serde(default)]
     pub undecided: Vec<String>,
     /// A mistake in the test, as opposed to a bug in the system under test.
-    pub mistake: Option<Mistake>,
+    pub mistake: Option<TestMistake>,
     /// The client operations that show the first violation.
     #[serde(default)]
-    pub operations: Vec<Operation>,
+    pub operations: Vec<ViolationOperation>,
 }
 
 /// How often a `sometimes` check was reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Sometimes {
+pub struct SometimesCount {
     /// The name of the check.
     pub name: String,
     /// The number of times that it was reached.
@@ -109,7 +110,7 @@ pub struct Sometimes {
 /// A count of items that the checks examined, such as 120 "writes acknowledged".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Checked {
+pub struct CheckedItemCount {
     /// The number of items.
     pub count: u64,
     /// A description of the items.
@@ -120,7 +121,7 @@ pub struct Checked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum Rerun {
+pub enum RerunComparison {
     /// The results are equal.
     Same,
     /// The results differ, so the seed is `flaky`.
@@ -146,19 +147,19 @@ pub struct BranchTotals {
     /// Statistics for each kind of fault.
     pub faults: Vec<FaultTally>,
     /// How often each `sometimes` check was reached.
-    pub sometimes: Vec<Sometimes>,
+    pub sometimes: Vec<SometimesCount>,
 }
 
 impl SeedResult {
     /// The result of a run.
-    pub fn of(run: &Examined) -> SeedResult {
+    pub fn of(run: &OutcomeWithEvidence) -> SeedResult {
         let outcome = &run.outcome;
         let evidence = &run.evidence;
         let metrics = || outcome.measures.iter();
         let sometimes =
-            |(name, count): &(String, u64)| Sometimes { name: name.clone(), count: *count };
-        let counts = evidence.counts.iter();
-        let details = Details {
+            |(name, count): &(String, u64)| SometimesCount { name: name.clone(), count: *count };
+        let counts = evidence.checked_counts.iter();
+        let details = SeedDetails {
             idle: outcome
                 .idle
                 .iter()
@@ -167,11 +168,13 @@ impl SeedResult {
             watched: outcome.watched,
             excused: outcome.excused.clone(),
             charged: outcome.charged.iter().map(ToString::to_string).collect(),
-            checked: counts.map(|c| Checked { count: c.count, what: c.what.to_string() }).collect(),
-            not_exercised: evidence.not_exercised.clone(),
+            checked: counts
+                .map(|c| CheckedItemCount { count: c.count, what: c.what.to_string() })
+                .collect(),
+            not_exercised: evidence.unexercised_checks.clone(),
             undecided: outcome.undecided.clone(),
-            mistake: evidence.mistake.clone(),
-            operations: evidence.operations.clone(),
+            mistake: evidence.test_mistake.clone(),
+            operations: evidence.violation_operations.clone(),
         };
         SeedResult {
             class: outcome.class,
@@ -181,7 +184,7 @@ impl SeedResult {
             events: outcome.events,
             polls: outcome.polls,
             measures: metrics().map(|m| (m.name.to_string(), m.number())).collect(),
-            units: metrics().map(|m| (m.name.to_string(), m.unit.word().to_string())).collect(),
+            units: metrics().map(|m| (m.name.to_string(), m.unit.as_str().to_string())).collect(),
             sometimes: outcome.sometimes.iter().map(sometimes).collect(),
             faults: outcome.faults.clone(),
             shown: outcome.shown.clone(),
@@ -195,7 +198,7 @@ impl SeedResult {
         scenario: &str,
         seed: u64,
         verdict: Verdict,
-        class: Option<Class>,
+        class: Option<FailureClass>,
         why: &str,
     ) -> SeedResult {
         let violation = Violation {
@@ -240,15 +243,15 @@ impl SeedResult {
     /// Parses a stored line or a worker's response.
     pub fn parse(line: &str) -> Result<SeedResult, serde_json::Error> {
         let mut result: SeedResult = serde_json::from_str(line)?;
-        if !result.ran() {
-            // All fields of `Details` have defaults, so it deserialises even when they are absent.
+        if !result.has_run() {
+            // All fields of `SeedDetails` have defaults, so it deserialises even when they are absent.
             result.details = None;
         }
         Ok(result)
     }
 
     /// Whether the simulator ran the seed and produced a verdict.
-    pub fn ran(&self) -> bool {
+    pub fn has_run(&self) -> bool {
         !self.digest.is_empty()
     }
 
@@ -258,7 +261,7 @@ impl SeedResult {
     }
 
     /// The mistake in the test that the seed found, if any.
-    pub fn mistake(&self) -> Option<&Mistake> {
+    pub fn test_mistake(&self) -> Option<&TestMistake> {
         self.details.as_ref()?.mistake.as_ref()
     }
 }

@@ -27,17 +27,17 @@ pub struct ResultFile {
     pub path: PathBuf,
     file: File,
     /// The length of the file's complete lines, in bytes.
-    len: u64,
+    complete_bytes: u64,
     _lock: File,
 }
 
 /// Lines by seed, without checksums.
-pub type Lines = BTreeMap<u64, String>;
+pub type LinesBySeed = BTreeMap<u64, String>;
 
 /// What to do if a directory already has results with a different envelope, that is, from other
 /// inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnMismatch {
+pub enum OnEnvelopeMismatch {
     /// Fail, because the user may still need the results.
     Refuse,
     /// Discard the results and start again.
@@ -55,7 +55,7 @@ impl ResultFile {
         envelope: &impl Serialize,
         text: &str,
     ) -> Result<ResultFile, Error> {
-        write_atomically(&dir.join("envelope.json"), &json::line(envelope))?;
+        write_atomically(&dir.join("envelope.json"), &json::to_json_line(envelope))?;
         write_atomically(&dir.join("results.jsonl"), text)?;
         ResultFile::reopen(dir, lock, text.len())
     }
@@ -66,32 +66,32 @@ impl ResultFile {
         let path = dir.join("results.jsonl");
         let file = OpenOptions::new().append(true).open(&path);
         let file = file.map_err(|e| Error::io(&path, &e))?;
-        Ok(ResultFile { path, file, len: len as u64, _lock: lock })
+        Ok(ResultFile { path, file, complete_bytes: len as u64, _lock: lock })
     }
 
     /// Discards all stored results.
     pub fn clear(&mut self) -> Result<(), Error> {
-        self.len = 0;
+        self.complete_bytes = 0;
         self.file.set_len(0).map_err(|e| Error::io(&self.path, &e))
     }
 
     /// Appends the line of one seed. If the write fails, for example on a full disk, the partial
     /// line is removed.
     pub fn append(&mut self, text: &str) -> Result<(), Error> {
-        let line = seal(text);
+        let line = add_checksum(text);
         let written = self.file.write_all(line.as_bytes());
         if let Err(error) = written {
-            let _ = self.file.set_len(self.len);
+            let _ = self.file.set_len(self.complete_bytes);
             return Err(Error::io(&self.path, &error));
         }
-        self.len += line.len() as u64;
+        self.complete_bytes += line.len() as u64;
         Ok(())
     }
 
     /// Atomically replaces the file's contents with `lines`.
-    pub fn replace(&mut self, lines: &Lines) -> Result<(), Error> {
+    pub fn replace_lines(&mut self, lines: &LinesBySeed) -> Result<(), Error> {
         write_atomically_with(&self.path, |out| {
-            lines.values().try_for_each(|line| out.write_all(seal(line).as_bytes()))
+            lines.values().try_for_each(|line| out.write_all(add_checksum(line).as_bytes()))
         })
     }
 
@@ -114,7 +114,7 @@ impl ResultFile {
 
     /// Atomically replaces the file's contents with `text`, unless they are already equal.
     pub fn write_if_changed(&mut self, text: &str) -> Result<(), Error> {
-        let current = read(&self.path)?.unwrap_or_default();
+        let current = read_if_exists(&self.path)?.unwrap_or_default();
         if text.as_bytes() == current { Ok(()) } else { write_atomically(&self.path, text) }
     }
 }
@@ -131,7 +131,7 @@ fn index_lines(file: &File) -> io::Result<(BTreeMap<u64, LineSpan>, bool)> {
     let mut at = 0;
     let mut is_compact = true;
     while reader.read_until(b'\n', &mut line)? > 0 {
-        let seed = parse_lines(&line, |(seed, _)| Some(seed)).0.pop();
+        let seed = parse_checksummed_lines(&line, |(seed, _)| Some(seed)).0.pop();
         is_compact &= seed > spans.keys().next_back().copied();
         spans.extend(seed.map(|seed| (seed, (at, line.len()))));
         at += line.len() as u64;
@@ -141,7 +141,7 @@ fn index_lines(file: &File) -> io::Result<(BTreeMap<u64, LineSpan>, bool)> {
 }
 
 /// Takes an exclusive lock on a directory, which is held until the returned file is dropped.
-pub fn lock(dir: &Path) -> Result<File, Error> {
+pub fn lock_directory(dir: &Path) -> Result<File, Error> {
     let path = dir.join("lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(|e| Error::io(&path, &e))?;
@@ -160,7 +160,7 @@ pub fn lock(dir: &Path) -> Result<File, Error> {
 }
 
 /// Reads a file. Returns `None` if it does not exist.
-pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
+pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -174,35 +174,35 @@ pub(crate) fn parse_envelope<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
 }
 
 /// Rejects a directory whose `envelope.json` has a newer format than `latest`.
-pub fn check_format(dir: &Path, envelope: &[u8], latest: u64) -> Result<(), Error> {
+pub fn check_schema_version(dir: &Path, envelope: &[u8], latest: u64) -> Result<(), Error> {
     /// The fields that every format has.
     #[derive(Default, Deserialize)]
-    struct Header {
+    struct EnvelopeHeader {
         schema: Option<u64>,
         tool: Option<String>,
     }
-    let header: Header = parse_envelope(envelope);
+    let header: EnvelopeHeader = parse_envelope(envelope);
     let schema = header.schema.unwrap_or(1);
     if schema <= latest {
         return Ok(());
     }
     let dir = dir.display();
     let writer_version = header.tool.as_deref().unwrap_or("unknown");
-    Err(Error::data(format!(
+    Err(Error::invalid_data(format!(
         "{dir}: the results are in format {schema}, written by version {writer_version}, but this program \
          reads format {latest}; use the version that wrote them, or a later one"
     )))
 }
 
 /// Adds the checksum field and a newline to a JSON object.
-pub fn seal(text: &str) -> String {
+pub fn add_checksum(text: &str) -> String {
     let open = text.strip_suffix('}').expect("a run is a JSON object");
     format!("{open},\"sum\":\"{}\"}}\n", short_hash(text.as_bytes()))
 }
 
 /// Verifies and removes the checksum of a line. Returns its seed and JSON object, or `None` if it
 /// is corrupt.
-pub fn unseal(line: &str) -> Option<(u64, String)> {
+pub fn verify_and_strip_checksum(line: &str) -> Option<(u64, String)> {
     let (open, tail) = line.rsplit_once(",\"sum\":\"")?;
     // `concat` allocates the exact size, which matters because a million lines may be in memory.
     let text = [open, "}"].concat();
@@ -210,29 +210,32 @@ pub fn unseal(line: &str) -> Option<(u64, String)> {
         return None;
     }
     #[derive(Deserialize)]
-    struct Seed {
+    struct SeedField {
         seed: u64,
     }
-    let Seed { seed } = serde_json::from_str(&text).ok()?;
+    let SeedField { seed } = serde_json::from_str(&text).ok()?;
     Some((seed, text))
 }
 
 /// Returns the valid lines by seed, and the number of corrupt lines. A line without a newline
 /// counts as truncated.
-pub(crate) fn parse(bytes: &[u8]) -> (Lines, usize) {
-    let (lines, damaged) = parse_lines(bytes, Some);
+pub(crate) fn parse_lines_by_seed(bytes: &[u8]) -> (LinesBySeed, usize) {
+    let (lines, damaged) = parse_checksummed_lines(bytes, Some);
     (lines.into_iter().collect(), damaged)
 }
 
 /// Passes the seed and JSON object of each valid line to `read`. Returns the results, and the
 /// number of lines that were corrupt or that `read` rejected.
-pub fn parse_lines<T>(bytes: &[u8], read: impl Fn((u64, String)) -> Option<T>) -> (Vec<T>, usize) {
+pub fn parse_checksummed_lines<T>(
+    bytes: &[u8],
+    read: impl Fn((u64, String)) -> Option<T>,
+) -> (Vec<T>, usize) {
     let mut lines = Vec::new();
     let mut damaged = 0;
     for piece in bytes.split_inclusive(|b| *b == b'\n') {
         let line = piece.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
         let line = line.and_then(|line| std::str::from_utf8(line).ok());
-        match line.and_then(unseal).and_then(&read) {
+        match line.and_then(verify_and_strip_checksum).and_then(&read) {
             Some(line) => lines.push(line),
             None => damaged += 1,
         }
@@ -240,8 +243,8 @@ pub fn parse_lines<T>(bytes: &[u8], read: impl Fn((u64, String)) -> Option<T>) -
     (lines, damaged)
 }
 
-pub(crate) fn seal_all(lines: &Lines) -> String {
-    lines.values().map(|text| seal(text)).collect()
+pub(crate) fn format_checksummed_lines(lines: &LinesBySeed) -> String {
+    lines.values().map(|text| add_checksum(text)).collect()
 }
 
 #[cfg(test)]
@@ -251,7 +254,7 @@ mod tests {
 
     use super::*;
 
-    fn sample(seeds: u64) -> Lines {
+    fn passing_result_lines(seeds: u64) -> LinesBySeed {
         (0..seeds).map(|s| (s, json!({"seed": s, "verdict": "pass"}).to_string())).collect()
     }
 
@@ -259,8 +262,9 @@ mod tests {
     fn compact_leaves_each_valid_line_once_in_seed_order() {
         let dir = std::env::temp_dir().join(format!("wavetank-tidy-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let mut results = ResultFile::create(&dir, lock(&dir).unwrap(), &json!({}), "").unwrap();
-        let [a, b, c] = [0, 1, 2].map(|seed| seal(&sample(3)[&seed]));
+        let mut results =
+            ResultFile::create(&dir, lock_directory(&dir).unwrap(), &json!({}), "").unwrap();
+        let [a, b, c] = [0, 1, 2].map(|seed| add_checksum(&passing_result_lines(3)[&seed]));
         let a = a.as_str();
         let b = b.as_str();
         let c = c.as_str();
@@ -275,17 +279,20 @@ mod tests {
 
     #[test]
     fn crlf_line_endings_are_accepted() {
-        let text = seal_all(&sample(3));
-        assert_eq!(parse(text.replace('\n', "\r\n").as_bytes()), (sample(3), 0));
+        let text = format_checksummed_lines(&passing_result_lines(3));
+        assert_eq!(
+            parse_lines_by_seed(text.replace('\n', "\r\n").as_bytes()),
+            (passing_result_lines(3), 0)
+        );
     }
 
     proptest! {
         #[test]
         fn truncation_loses_at_most_one_line(seeds in 1u64..20, cut in any::<prop::sample::Index>()) {
-            let lines = sample(seeds);
-            let text = seal_all(&lines);
+            let lines = passing_result_lines(seeds);
+            let text = format_checksummed_lines(&lines);
             let bytes = &text.as_bytes()[..cut.index(text.len())];
-            let (kept, damaged) = parse(bytes);
+            let (kept, damaged) = parse_lines_by_seed(bytes);
             prop_assert_eq!(kept.len(), bytes.iter().filter(|b| **b == b'\n').count());
             prop_assert!(damaged <= 1);
             prop_assert!(kept.iter().all(|(seed, line)| lines[seed] == *line));
@@ -293,18 +300,18 @@ mod tests {
 
         #[test]
         fn flipped_bit_is_detected(at in any::<prop::sample::Index>(), bit in 0u32..8) {
-            let lines = sample(5);
-            let mut bytes = seal_all(&lines).into_bytes();
+            let lines = passing_result_lines(5);
+            let mut bytes = format_checksummed_lines(&lines).into_bytes();
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
-            let (kept, damaged) = parse(&bytes);
+            let (kept, damaged) = parse_lines_by_seed(&bytes);
             prop_assert!(damaged >= 1 && kept.len() >= 3);
             prop_assert!(kept.iter().all(|(seed, line)| lines[seed] == *line));
         }
 
         #[test]
         fn parsing_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = parse(&bytes);
+            let _ = parse_lines_by_seed(&bytes);
         }
     }
 }

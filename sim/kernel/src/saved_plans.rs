@@ -31,21 +31,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::text;
-use host::text::quoted;
+use host::text::shell_quote;
 use seed::digest::Digest;
-use seed::doc::{Doc, Reader};
+use seed::doc::{SettingsReader, TomlDoc};
 use seed::history::Trace;
 use seed::outcome::{Outcome, exit};
-use seed::plan::{Expect, Plan};
+use seed::plan::{ExpectedOutcome, Plan};
 use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Serialize, Serializer};
 
-use crate::changes::{Changes, split_setting};
-use crate::error::{Error, worst};
-use crate::external_programs::{fingerprint, has_programs};
+use crate::changes::{RunOverrides, split_setting};
+use crate::error::{Error, worst_exit_code};
+use crate::external_programs::{external_programs_hash, has_external_programs};
 use crate::files::write_atomically;
-use crate::origin::Origin;
+use crate::origin::RunOrigin;
 use crate::session::Session;
 use crate::shrink::Failure as Kind;
 
@@ -53,21 +53,21 @@ use crate::shrink::Failure as Kind;
 const PLANS_DIR: &str = "faults/plans";
 /// The source directories that can affect a run.
 #[rustfmt::skip]
-const SOURCES: [&str; 10] = [
+const HASHED_SOURCE_DIRS: [&str; 10] = [
     "nodes", "workloads", "faults", "sim/host", "sim/judge", "sim/seed", "sim/kernel", "sim/checks",
     "sim/programs", "sim/catalog",
 ];
 /// The maximum number of plans with the same scenario, check and seed.
-const SAME_NAME_MAX: u32 = 100;
+const SAME_NAME_PLANS_MAX: u32 = 100;
 /// The maximum number of other interleavings to try for a plan that does not reproduce.
-const RETRIES_MAX: u64 = 16;
+const INTERLEAVING_RETRIES_MAX: u64 = 16;
 /// The budget of extra interleavings that all plans without an injected bug share. Each plan gets
 /// at least one.
-const SHARED_RETRIES: u64 = 64;
+const SHARED_RETRY_BUDGET: u64 = 64;
 
 host::settings! {
     /// The result of replaying a saved plan.
-    pub enum Status {
+    pub enum PlanReplayStatus {
         /// The plan reproduces the recorded failure.
         Fails = "fails",
         /// The plan fails, but with a different check or class.
@@ -87,7 +87,7 @@ host::settings! {
     }
 }
 
-impl Serialize for Status {
+impl Serialize for PlanReplayStatus {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(self.word())
     }
@@ -96,12 +96,12 @@ impl Serialize for Status {
 /// The report on one replayed saved plan.
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
-pub struct Replayed {
+pub struct PlanReplayReport {
     /// The plan file, relative to the project root.
     #[serde(rename = "plan")]
     pub file: PathBuf,
     /// The result of the replay.
-    pub status: Status,
+    pub status: PlanReplayStatus,
     /// The entries of the plan's envelope that no longer match.
     pub stale: Vec<String>,
     /// Whether the file was rewritten with the current envelope.
@@ -119,14 +119,14 @@ pub struct Replayed {
 
 /// Replays the saved plans of a scenario, in file name order. If `renew` is set, updates the
 /// envelope of those that still reproduce.
-pub fn replay(
+pub fn replay_saved_plans(
     session: &Session,
     scenario_name: &str,
     scenario: &Scenario,
     renew: bool,
-) -> Result<Vec<Replayed>, Error> {
-    let root = session.root();
-    let prefix = format!("{}-", sanitise(&scenario.name));
+) -> Result<Vec<PlanReplayReport>, Error> {
+    let root = session.project_root();
+    let prefix = format!("{}-", sanitise_file_name(&scenario.name));
     let mut files = Vec::new();
     for entry in fs::read_dir(root.join(PLANS_DIR)).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -135,10 +135,10 @@ pub fn replay(
         }
     }
     files.sort();
-    let plans: Vec<_> = files.iter().map(|f| session.plan(&root.join(f), scenario)).collect();
+    let plans: Vec<_> = files.iter().map(|f| session.load_plan(&root.join(f), scenario)).collect();
     let failures = plans.iter().flatten().filter_map(|plan| plan.expect.as_ref());
-    let real_failures = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
-    let policy = ReplayPolicy { renew, real_failures };
+    let real_failure_plans = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
+    let policy = ReplayPolicy { renew_envelopes: renew, real_failure_plans };
     let mut replayed = Vec::new();
     for (file, plan) in files.into_iter().zip(plans) {
         let run = plan.and_then(|plan| {
@@ -163,8 +163,8 @@ pub fn replay(
 /// of plans without an injected bug.
 #[derive(Clone, Copy)]
 struct ReplayPolicy {
-    renew: bool,
-    real_failures: u64,
+    renew_envelopes: bool,
+    real_failure_plans: u64,
 }
 
 /// Reports a plan that cannot be run as `unreadable` if its envelope is stale. Otherwise the plan
@@ -175,40 +175,40 @@ fn report_unreadable(
     scenario: &Scenario,
     file: PathBuf,
     error: Error,
-) -> Result<Replayed, Error> {
-    let root = session.root();
+) -> Result<PlanReplayReport, Error> {
+    let root = session.project_root();
     let text = text::read(&root.join(&file)).unwrap_or_default();
-    let Ok(doc) = Doc::parse(&file.display().to_string(), &text, "") else { return Err(error) };
-    let mut reader = Reader::new(&doc);
+    let Ok(doc) = TomlDoc::parse(&file.display().to_string(), &text, "") else { return Err(error) };
+    let mut reader = SettingsReader::new(&doc);
     let mut recorded = BTreeMap::new();
     for name in doc.children("envelope") {
-        recorded.extend(reader.one("envelope", &name).map(|hash| (name, hash)));
+        recorded.extend(reader.read_scalar("envelope", &name).map(|hash| (name, hash)));
     }
-    let sets = reader.many("expect", "sets");
+    let sets = reader.read_list("expect", "sets");
     let sets: Vec<(String, String)> = sets.iter().filter_map(|set| split_setting(set)).collect();
-    let current = match session.scenario(scenario_name, &sets) {
-        Ok(scenario) => envelope(&root, &scenario)?,
+    let current = match session.load_scenario(scenario_name, &sets) {
+        Ok(scenario) => current_envelope(&root, &scenario)?,
         // The saved settings once loaded, so the scenario has changed. Hash it without them.
-        Err(_) => envelope(&root, scenario)?,
+        Err(_) => current_envelope(&root, scenario)?,
     };
-    let stale = stale_entries(&recorded, &current);
+    let stale = changed_envelope_keys(&recorded, &current);
     if recorded.is_empty() || stale.is_empty() {
         return Err(error);
     }
-    let check = reader.one("expect", "check").unwrap_or_else(|| "-".to_string());
+    let check = reader.read_scalar("expect", "check").unwrap_or_else(|| "-".to_string());
     let again =
-        format!("{} run {} --plan {}", session.registry.program(), quoted(scenario_name), {
-            quoted(&file.display().to_string())
+        format!("{} run {} --plan {}", session.registry.program(), shell_quote(scenario_name), {
+            shell_quote(&file.display().to_string())
         });
-    let status = Status::Unreadable;
-    let why = Some(error.text);
-    Ok(Replayed { file, status, stale, renewed: false, check, why, code: exit::OK, again })
+    let status = PlanReplayStatus::Unreadable;
+    let why = Some(error.message);
+    Ok(PlanReplayReport { file, status, stale, renewed: false, check, why, code: exit::OK, again })
 }
 
 /// Returns the names of the entries in which two envelopes differ. `build` is ignored, because the
 /// executable's hash varies between machines. It counts only as the value of `nodes`, when there
 /// are no sources.
-fn stale_entries(
+fn changed_envelope_keys(
     recorded: &BTreeMap<String, String>,
     current: &BTreeMap<String, String>,
 ) -> Vec<String> {
@@ -218,33 +218,35 @@ fn stale_entries(
 }
 
 /// A saved plan, ready to run.
-struct Trial<'a> {
+struct PlanReplayer<'a> {
     session: &'a Session,
-    file: &'a Path,
+    plan_path: &'a Path,
     scenario: Arc<Scenario>,
     options: Options,
-    expect: &'a Expect,
+    expected_failure: &'a ExpectedOutcome,
 }
 
-impl Trial<'_> {
+impl PlanReplayer<'_> {
     fn run_with_interleaving(&self, weave: u64) -> Result<Outcome, Error> {
         let options = Options { weave, ..self.options.clone() };
         let run = seed::run::run(&self.scenario, self.session.registry, &options);
-        run.map_err(|why| plan_error(self.file, Error::data(why)))
+        run.map_err(|why| error_with_plan_path(self.plan_path, Error::invalid_data(why)))
     }
 
     /// Whether a run failed with the check and class that the plan recorded.
-    fn reproduces(&self, outcome: &Outcome) -> bool {
+    fn is_expected_failure(&self, outcome: &Outcome) -> bool {
         let kind = Kind::of(outcome, &self.scenario);
-        kind.is_some_and(|k| k.check == self.expect.check && k.class.word() == self.expect.class)
+        kind.is_some_and(|k| {
+            k.check == self.expected_failure.check && k.class.word() == self.expected_failure.class
+        })
     }
 
     /// Runs the recorded interleaving and up to `retries` others, until one reproduces the failure.
-    /// Returns an outcome and its interleaving, as [`first_reproducing`] does.
+    /// Returns an outcome and its interleaving, as [`first_reproducing_run`] does.
     fn try_reproduce(&self, retries: u64) -> Result<(Outcome, u64), Error> {
-        first_reproducing(self.expect.weave, retries, |weave| {
+        first_reproducing_run(self.expected_failure.weave, retries, |weave| {
             let outcome = self.run_with_interleaving(weave)?;
-            let reproduced = self.reproduces(&outcome);
+            let reproduced = self.is_expected_failure(&outcome);
             Ok((outcome, reproduced))
         })
     }
@@ -252,7 +254,7 @@ impl Trial<'_> {
 
 /// Tries the `recorded` interleaving and then up to `retries` others. Returns the result and
 /// interleaving of the first run that reproduces the failure, or of the recorded one if none does.
-fn first_reproducing<T>(
+fn first_reproducing_run<T>(
     recorded: u64,
     retries: u64,
     mut run: impl FnMut(u64) -> Result<(T, bool), Error>,
@@ -269,16 +271,18 @@ fn first_reproducing<T>(
 
 /// Returns the number of other interleavings to try for a plan, which is 0 if nothing has changed.
 /// Plans without an injected bug, of which there are `real_failures`, split a shared budget.
-fn retry_count(expect: &Expect, changed: bool, real_failures: u64) -> u64 {
+fn retries_to_attempt(expect: &ExpectedOutcome, changed: bool, real_failures: u64) -> u64 {
     match (changed, expect.plants.is_empty()) {
         (false, _) => 0,
-        (true, false) => RETRIES_MAX,
-        (true, true) => (SHARED_RETRIES / real_failures.max(1)).clamp(1, RETRIES_MAX),
+        (true, false) => INTERLEAVING_RETRIES_MAX,
+        (true, true) => {
+            (SHARED_RETRY_BUDGET / real_failures.max(1)).clamp(1, INTERLEAVING_RETRIES_MAX)
+        }
     }
 }
 
-fn plan_error(file: &Path, error: Error) -> Error {
-    Error::data(format!("{}: {}", file.display(), error.text))
+fn error_with_plan_path(file: &Path, error: Error) -> Error {
+    Error::invalid_data(format!("{}: {}", file.display(), error.message))
 }
 
 /// Replays one saved plan and classifies the result.
@@ -287,85 +291,101 @@ fn replay_plan(
     scenario_name: &str,
     file: PathBuf,
     plan: Plan,
-    expect: &Expect,
+    expected_failure: &ExpectedOutcome,
     policy: ReplayPolicy,
-) -> Result<Replayed, Error> {
-    let mut changes = Changes {
-        sets: expect.sets.iter().filter_map(|set| split_setting(set)).collect(),
-        plan: None,
-        faults_only: false,
-        plants: expect.plants.clone(),
-        mute: expect.mute.clone(),
-        interleaving: expect.weave,
-        ..Changes::default()
+) -> Result<PlanReplayReport, Error> {
+    let mut changes = RunOverrides {
+        settings: expected_failure.sets.iter().filter_map(|set| split_setting(set)).collect(),
+        plan_path: None,
+        plan_faults_only: false,
+        injected_bugs: expected_failure.plants.clone(),
+        muted_checks: expected_failure.mute.clone(),
+        interleaving: expected_failure.weave,
+        ..RunOverrides::default()
     };
-    let scenario =
-        session.scenario(scenario_name, &changes.sets).map_err(|why| plan_error(&file, why))?;
+    let scenario = session
+        .load_scenario(scenario_name, &changes.settings)
+        .map_err(|why| error_with_plan_path(&file, why))?;
     let seed = plan.seed.or(Some(0));
-    let options = session.options(&scenario, seed, &changes, Trace::Off);
-    let options = options.map_err(|why| plan_error(&file, why))?;
+    let options = session.run_options(&scenario, seed, &changes, Trace::Off);
+    let options = options.map_err(|why| error_with_plan_path(&file, why))?;
     let options = Options { plan: Some(plan.clone()), ..options };
-    let current = envelope(&session.root(), &scenario)?;
-    let stale = stale_entries(&expect.envelope, &current);
-    let trial = Trial { session, file: &file, scenario, options, expect };
-    let (outcome, weave) =
-        trial.try_reproduce(retry_count(expect, !stale.is_empty(), policy.real_failures))?;
-    let reproduced = trial.reproduces(&outcome);
+    let current = current_envelope(&session.project_root(), &scenario)?;
+    let stale = changed_envelope_keys(&expected_failure.envelope, &current);
+    let trial = PlanReplayer { session, plan_path: &file, scenario, options, expected_failure };
+    let (outcome, weave) = trial.try_reproduce(retries_to_attempt(
+        expected_failure,
+        !stale.is_empty(),
+        policy.real_failure_plans,
+    ))?;
+    let reproduced = trial.is_expected_failure(&outcome);
     let failed = Kind::of(&outcome, &trial.scenario);
-    let status = match (reproduced, expect.plants.is_empty(), &failed) {
-        (true, true, _) => Status::Fails,
-        (true, false, _) => Status::Caught,
-        (false, true, Some(_)) => Status::FailsOtherwise,
-        (false, true, None) => Status::Passes,
-        (false, false, _) if stale.is_empty() => Status::Escaped,
-        (false, false, _) => Status::Missed,
+    let status = match (reproduced, expected_failure.plants.is_empty(), &failed) {
+        (true, true, _) => PlanReplayStatus::Fails,
+        (true, false, _) => PlanReplayStatus::Caught,
+        (false, true, Some(_)) => PlanReplayStatus::FailsOtherwise,
+        (false, true, None) => PlanReplayStatus::Passes,
+        (false, false, _) if stale.is_empty() => PlanReplayStatus::Escaped,
+        (false, false, _) => PlanReplayStatus::Missed,
     };
     let code = match status {
-        Status::Fails | Status::FailsOtherwise => outcome.exit_code(),
+        PlanReplayStatus::Fails | PlanReplayStatus::FailsOtherwise => outcome.exit_code(),
         // The envelope does not cover the libraries and modules that a program loads.
-        Status::Passes if has_programs(&trial.scenario) => exit::OK,
-        Status::Passes | Status::Escaped if stale.is_empty() => exit::NONDETERMINISM,
+        PlanReplayStatus::Passes if has_external_programs(&trial.scenario) => exit::OK,
+        PlanReplayStatus::Passes | PlanReplayStatus::Escaped if stale.is_empty() => {
+            exit::NONDETERMINISM
+        }
         _ => exit::OK,
     };
-    let renewed = policy.renew && !stale.is_empty() && reproduced;
+    let renewed = policy.renew_envelopes && !stale.is_empty() && reproduced;
     if renewed {
-        let expect = Expect { weave, digest: outcome.digest, envelope: current, ..expect.clone() };
+        let expect = ExpectedOutcome {
+            weave,
+            digest: outcome.digest,
+            envelope: current,
+            ..expected_failure.clone()
+        };
         let plan = Plan { expect: Some(expect), ..plan };
-        write_atomically(&session.root().join(&file), &plan.artifact())?;
+        write_atomically(&session.project_root().join(&file), &plan.to_toml())?;
     }
     let check = match (status, failed) {
-        (Status::FailsOtherwise, Some(kind)) => kind.check,
-        _ => expect.check.clone(),
+        (PlanReplayStatus::FailsOtherwise, Some(kind)) => kind.check,
+        _ => expected_failure.check.clone(),
     };
-    (changes.plan, changes.interleaving) = (Some(file.clone()), weave);
+    (changes.plan_path, changes.interleaving) = (Some(file.clone()), weave);
     // Interleaving 0 is omitted from the command, so the plan's recorded interleaving would
     // otherwise apply.
-    changes.faults_only = weave == 0 && expect.weave != 0;
+    changes.plan_faults_only = weave == 0 && expected_failure.weave != 0;
     let again = format!(
         "{} run {}{}",
         session.registry.program(),
-        quoted(scenario_name),
-        changes.shell_arguments()
+        shell_quote(scenario_name),
+        changes.to_shell_arguments()
     );
-    Ok(Replayed { file, status, stale, renewed, check, why: None, code, again })
+    Ok(PlanReplayReport { file, status, stale, renewed, check, why: None, code, again })
 }
 
 /// Returns the saved plans' contribution to a sweep's exit code.
-pub(crate) fn exit_code(replayed: &[Replayed]) -> i32 {
-    worst(replayed.iter().map(|r| r.code))
+pub(crate) fn saved_plans_exit_code(replayed: &[PlanReplayReport]) -> i32 {
+    worst_exit_code(replayed.iter().map(|r| r.code))
 }
 
 /// Chooses the path for a plan, relative to the project root: in `scratch` if given, or else in the
 /// directory of saved plans. The file name is sanitised. It gets a numeric suffix if a plan of that
 /// name has different injected bugs, settings or muted checks.
-pub fn path(root: &Path, plan: &Plan, scratch: Option<&Path>) -> Result<PathBuf, Error> {
+pub fn choose_plan_path(
+    root: &Path,
+    plan: &Plan,
+    scratch: Option<&Path>,
+) -> Result<PathBuf, Error> {
     let dir = scratch.unwrap_or(Path::new(PLANS_DIR));
     let dir = dir.strip_prefix(root).unwrap_or(dir);
     let full_dir = root.join(dir);
     fs::create_dir_all(&full_dir).map_err(|e| Error::io(&full_dir, &e))?;
     let expect = plan.expect.clone().unwrap_or_default();
-    let scenario = sanitise(plan.scenario.as_deref().unwrap_or("plan"));
-    let stem = format!("{scenario}-{}-{}", sanitise(&expect.check), plan.seed.unwrap_or(0));
+    let scenario = sanitise_file_name(plan.scenario.as_deref().unwrap_or("plan"));
+    let stem =
+        format!("{scenario}-{}-{}", sanitise_file_name(&expect.check), plan.seed.unwrap_or(0));
     let is_usable = |path: &Path| {
         let Ok(text) = text::read(&root.join(path)) else {
             return !root.join(path).exists();
@@ -381,25 +401,28 @@ pub fn path(root: &Path, plan: &Plan, scratch: Option<&Path>) -> Result<PathBuf,
     };
     let named =
         |n: u32| dir.join(if n == 1 { format!("{stem}.toml") } else { format!("{stem}-{n}.toml") });
-    let free = (1..=SAME_NAME_MAX).map(named).find(|path| is_usable(path));
+    let free = (1..=SAME_NAME_PLANS_MAX).map(named).find(|path| is_usable(path));
     free.ok_or_else(|| {
-        Error::data(format!(
-            "too many plans are named {stem} (the limit is {SAME_NAME_MAX}); delete some of them"
+        Error::invalid_data(format!(
+            "too many plans are named {stem} (the limit is {SAME_NAME_PLANS_MAX}); delete some of them"
         ))
     })
 }
 
 /// Makes a name safe for use in a file name: at most 64 lowercase letters, digits and underscores.
-fn sanitise(name: &str) -> String {
+fn sanitise_file_name(name: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
     name.chars().take(64).map(plain).collect()
 }
 
 /// Returns the current envelope: named hashes of everything that a plan's outcome depends on.
-pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, String>, Error> {
+pub fn current_envelope(
+    root: &Path,
+    scenario: &Scenario,
+) -> Result<BTreeMap<String, String>, Error> {
     let mut sources = Vec::new();
-    for dir in SOURCES {
-        collect_sources(&root.join(dir), &mut sources);
+    for dir in HASHED_SOURCE_DIRS {
+        collect_source_files(&root.join(dir), &mut sources);
     }
     sources.sort();
     let hash = |files: &[PathBuf]| {
@@ -414,8 +437,8 @@ pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, Str
     };
     let lock = root.join("Cargo.lock");
     let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
-    let programs = fingerprint(scenario).unwrap_or_default();
-    let Origin { version, build, scenario } = Origin::current(scenario);
+    let programs = external_programs_hash(scenario).unwrap_or_default();
+    let RunOrigin { version, build, scenario } = RunOrigin::current(scenario);
     let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? + &programs };
     let parts = [
         ("tool", version),
@@ -428,12 +451,12 @@ pub fn envelope(root: &Path, scenario: &Scenario) -> Result<BTreeMap<String, Str
 }
 
 /// Appends all Rust source files under `dir` to `out`, skipping `tests` and `target` directories.
-fn collect_sources(dir: &Path, out: &mut Vec<PathBuf>) {
+fn collect_source_files(dir: &Path, out: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = entry.file_name().to_string_lossy().into_owned();
         if path.is_dir() && name != "tests" && name != "target" {
-            collect_sources(&path, out);
+            collect_source_files(&path, out);
         } else if name.ends_with(".rs") {
             out.push(path);
         }
@@ -456,29 +479,32 @@ mod tests {
         assert!(paths.len() >= 8, "{paths:?}");
         let tools = ["sim/cli", "sim/report", "sim/tune", "sim/reproduce"];
         for path in paths.iter().filter(|path| !tools.contains(&path.as_str())) {
-            assert!(SOURCES.iter().any(|dir| Path::new(path).starts_with(dir)), "{path}");
+            assert!(
+                HASHED_SOURCE_DIRS.iter().any(|dir| Path::new(path).starts_with(dir)),
+                "{path}"
+            );
         }
     }
 
     /// After a code change, an unfixed bug may reproduce only under another interleaving.
     #[test]
     fn stale_plan_is_retried_under_other_interleavings() {
-        let expect = |plants: &[&str]| Expect {
+        let expect = |plants: &[&str]| ExpectedOutcome {
             plants: plants.iter().map(ToString::to_string).collect(),
-            ..Expect::default()
+            ..ExpectedOutcome::default()
         };
         let failure = expect(&[]);
         let plant = expect(&["a"]);
-        assert_eq!([&failure, &plant].map(|e| retry_count(e, false, 1)), [0, 0]);
+        assert_eq!([&failure, &plant].map(|e| retries_to_attempt(e, false, 1)), [0, 0]);
         assert_eq!(
-            [1, 4, 16, 1000].map(|found| retry_count(&failure, true, found)),
+            [1, 4, 16, 1000].map(|found| retries_to_attempt(&failure, true, found)),
             [16, 16, 4, 1]
         );
-        assert_eq!(retry_count(&plant, true, 1000), 16);
+        assert_eq!(retries_to_attempt(&plant, true, 1000), 16);
 
         let tried = |recorded: u64, others: u64, fails: u64| {
             let mut runs = Vec::new();
-            let found = first_reproducing(recorded, others, |weave| {
+            let found = first_reproducing_run(recorded, others, |weave| {
                 runs.push(weave);
                 Ok((weave, weave == fails))
             });
@@ -491,8 +517,8 @@ mod tests {
 
     #[test]
     fn sanitised_name_cannot_escape_the_directory() {
-        assert_eq!(sanitise("../../Etc/passwd"), "______etc_passwd");
-        assert_eq!(sanitise(&"a".repeat(500)).len(), 64);
+        assert_eq!(sanitise_file_name("../../Etc/passwd"), "______etc_passwd");
+        assert_eq!(sanitise_file_name(&"a".repeat(500)).len(), 64);
     }
 
     #[test]
@@ -501,20 +527,20 @@ mod tests {
         let plan = |plants: &[&str]| Plan {
             scenario: Some("swarm".into()),
             seed: Some(7),
-            expect: Some(Expect {
+            expect: Some(ExpectedOutcome {
                 check: "read_fresh".into(),
                 class: "safety".into(),
                 plants: plants.iter().map(|p| (*p).to_string()).collect(),
-                ..Expect::default()
+                ..ExpectedOutcome::default()
             }),
             ..Plan::default()
         };
-        let first = path(&root, &plan(&["a", "b"]), None).unwrap();
+        let first = choose_plan_path(&root, &plan(&["a", "b"]), None).unwrap();
         assert_eq!(first, Path::new("faults/plans/swarm-read_fresh-7.toml"));
-        fs::write(root.join(&first), plan(&["a", "b"]).artifact()).unwrap();
-        assert_eq!(path(&root, &plan(&["a", "b"]), None).unwrap(), first);
+        fs::write(root.join(&first), plan(&["a", "b"]).to_toml()).unwrap();
+        assert_eq!(choose_plan_path(&root, &plan(&["a", "b"]), None).unwrap(), first);
         for other in [&["b"][..], &[]] {
-            let second = path(&root, &plan(other), None).unwrap();
+            let second = choose_plan_path(&root, &plan(other), None).unwrap();
             assert_eq!(second, Path::new("faults/plans/swarm-read_fresh-7-2.toml"));
         }
         fs::remove_dir_all(&root).unwrap();

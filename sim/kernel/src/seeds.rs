@@ -10,7 +10,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use seed::registry::unknown;
+use seed::registry::unknown_name_error;
 
 /// The maximum number of shards.
 const SHARDS_MAX: u64 = 10_000;
@@ -22,64 +22,64 @@ pub struct Shard {
     /// The index of this shard, starting at 1.
     pub number: u64,
     /// The total number of shards.
-    pub of: u64,
+    pub shard_count: u64,
 }
 
 /// The default is a single shard that covers the whole sweep.
 impl Default for Shard {
     fn default() -> Shard {
-        Shard { number: 1, of: 1 }
+        Shard { number: 1, shard_count: 1 }
     }
 }
 
 impl fmt::Display for Shard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.number, self.of)
+        write!(f, "{}/{}", self.number, self.shard_count)
     }
 }
 
 /// Seeds of a range that belong to a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Seeds {
+pub struct SeedSet {
     /// The range, half-open.
     pub range: Range<u64>,
     /// The shard.
     pub shard: Shard,
     /// The explicit seeds, if they come from a file. All of them are in the range and the shard.
-    pub listed: Option<Arc<BTreeSet<u64>>>,
+    pub explicit_seeds: Option<Arc<BTreeSet<u64>>>,
 }
 
-impl From<Range<u64>> for Seeds {
-    fn from(range: Range<u64>) -> Seeds {
-        Seeds::of(range, Shard::default())
+impl From<Range<u64>> for SeedSet {
+    fn from(range: Range<u64>) -> SeedSet {
+        SeedSet::from_range(range, Shard::default())
     }
 }
 
-impl fmt::Display for Seeds {
+impl fmt::Display for SeedSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}..{}", self.range.start, self.range.end)?;
-        if self.listed.is_some() {
+        if self.explicit_seeds.is_some() {
             f.write_str(" as listed")?;
         }
-        if self.shard.of > 1 { write!(f, " shard {}", self.shard) } else { Ok(()) }
+        if self.shard.shard_count > 1 { write!(f, " shard {}", self.shard) } else { Ok(()) }
     }
 }
 
-impl Seeds {
+impl SeedSet {
     /// Returns the seeds of `range` that belong to `shard`.
-    pub fn of(range: Range<u64>, shard: Shard) -> Seeds {
-        Seeds { range, shard, listed: None }
+    pub fn from_range(range: Range<u64>, shard: Shard) -> SeedSet {
+        SeedSet { range, shard, explicit_seeds: None }
     }
 
     /// Parses a seed list, and returns the seeds for `scenario` that belong to `shard`. Each line
     /// has a seed, optionally followed by a scenario name. Errors start with the line number.
-    pub(crate) fn listed(text: &str, scenario: &str, shard: Shard) -> Result<Seeds, String> {
+    pub(crate) fn parse_list(text: &str, scenario: &str, shard: Shard) -> Result<SeedSet, String> {
         let mut all = BTreeSet::new();
         for (number, line) in (1..).zip(text.lines()) {
             let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
             let Some(seed) = words.next() else { continue };
-            let seed = self::seed(seed).map_err(|why| format!("{number}: {why}"))?;
+            let seed = self::parse_seed(seed).map_err(|why| format!("{number}: {why}"))?;
             let name = words.next();
             if seed == u64::MAX || name.is_some_and(|name| name.parse::<u64>().is_ok()) {
                 return Err(format!(
@@ -89,34 +89,34 @@ impl Seeds {
             }
             all.extend(name.is_none_or(|name| name == scenario).then_some(seed));
         }
-        all.retain(|seed| seed % shard.of == shard.number - 1);
+        all.retain(|seed| seed % shard.shard_count == shard.number - 1);
         let range = all.first().zip(all.last()).map_or(0..0, |(first, last)| *first..last + 1);
-        Ok(Seeds { range, shard, listed: Some(Arc::new(all)) })
+        Ok(SeedSet { range, shard, explicit_seeds: Some(Arc::new(all)) })
     }
 
     /// Returns the first seed that is at least `from`.
-    pub fn next(&self, from: u64) -> Option<u64> {
-        if let Some(listed) = &self.listed {
+    pub fn first_at_or_after(&self, from: u64) -> Option<u64> {
+        if let Some(listed) = &self.explicit_seeds {
             return listed.range(from..).next().copied();
         }
         let from = from.max(self.range.start);
-        let Shard { number, of } = self.shard;
-        let ahead = (number - 1 + of - from % of) % of;
+        let Shard { number, shard_count } = self.shard;
+        let ahead = (number - 1 + shard_count - from % shard_count) % shard_count;
         from.checked_add(ahead).filter(|seed| *seed < self.range.end)
     }
 
     /// Whether the set contains `seed`.
     pub fn contains(&self, seed: u64) -> bool {
-        self.next(seed) == Some(seed)
+        self.first_at_or_after(seed) == Some(seed)
     }
 
     /// The number of seeds in the set.
     pub fn count(&self) -> u64 {
-        if let Some(listed) = &self.listed {
+        if let Some(listed) = &self.explicit_seeds {
             return listed.len() as u64;
         }
-        let first = self.next(self.range.start);
-        first.map_or(0, |first| (self.range.end - first).div_ceil(self.shard.of))
+        let first = self.first_at_or_after(self.range.start);
+        first.map_or(0, |first| (self.range.end - first).div_ceil(self.shard.shard_count))
     }
 }
 
@@ -126,7 +126,7 @@ impl Seeds {
 /// It is an error if the list names a scenario that does not exist, and has no seed for a swept
 /// one. Otherwise skipped lines cause at most a warning, because one list is often shared by a job
 /// per scenario. Errors and warnings start with a line number.
-pub(crate) fn check_names(
+pub(crate) fn check_scenario_names(
     text: &str,
     swept: &[String],
     known: &[String],
@@ -144,7 +144,7 @@ pub(crate) fn check_names(
     let misspelt = others.iter().find(|(_, name)| known.iter().all(|k| k != name));
     let misspelt = misspelt.map(|(number, name)| {
         let names = swept.iter().chain(known).map(String::as_str);
-        format!("{number}: {}", unknown("scenario", name, names))
+        format!("{number}: {}", unknown_name_error("scenario", name, names))
     });
     match (misspelt, others.first()) {
         (Some(misspelt), _) if !any_swept => Err(misspelt),
@@ -161,13 +161,13 @@ pub(crate) fn check_names(
 pub(crate) fn seed_or_default(given: Option<u64>) -> Result<u64, String> {
     match (given, std::env::var("MADSIM_TEST_SEED")) {
         (Some(seed), _) => Ok(seed),
-        (None, Ok(text)) => seed(&text).map_err(|why| format!("MADSIM_TEST_SEED: {why}")),
+        (None, Ok(text)) => parse_seed(&text).map_err(|why| format!("MADSIM_TEST_SEED: {why}")),
         (None, Err(_)) => Ok(0),
     }
 }
 
 /// Parses `7` or `0x1f`.
-pub fn seed(text: &str) -> Result<u64, String> {
+pub fn parse_seed(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let clean: String = text.chars().filter(|c| *c != '_').collect();
     let parsed = match clean.strip_prefix("0x") {
@@ -179,7 +179,7 @@ pub fn seed(text: &str) -> Result<u64, String> {
 }
 
 /// Parses `A..B`, half-open.
-pub fn seeds(text: &str) -> Result<Range<u64>, String> {
+pub fn parse_seed_range(text: &str) -> Result<Range<u64>, String> {
     let Some((from, to)) = text.split_once("..") else {
         return Err(format!("`{text}` is not a range of seeds; expected A..B, such as 0..200"));
     };
@@ -189,8 +189,8 @@ pub fn seeds(text: &str) -> Result<Range<u64>, String> {
                 .to_string(),
         );
     }
-    let from = seed(from)?;
-    let to = seed(to)?;
+    let from = parse_seed(from)?;
+    let to = parse_seed(to)?;
     if from >= to {
         return Err(format!(
             "the seed range {from}..{to} is empty; the end must be greater than the start"
@@ -200,7 +200,7 @@ pub fn seeds(text: &str) -> Result<Range<u64>, String> {
 }
 
 /// Parses `1/4`.
-pub fn shard(text: &str) -> Result<Shard, String> {
+pub fn parse_shard(text: &str) -> Result<Shard, String> {
     let invalid =
         || format!("`{text}` is not a shard; expected I/N with I from 1 to N, such as 1/4");
     let (number, of) = text.split_once('/').ok_or_else(invalid)?;
@@ -209,7 +209,7 @@ pub fn shard(text: &str) -> Result<Shard, String> {
     if of > SHARDS_MAX {
         return Err(format!("too many shards: {of}; the maximum is {SHARDS_MAX}"));
     }
-    if number == 0 || number > of { Err(invalid()) } else { Ok(Shard { number, of }) }
+    if number == 0 || number > of { Err(invalid()) } else { Ok(Shard { number, shard_count: of }) }
 }
 
 #[cfg(test)]
@@ -218,10 +218,10 @@ mod tests {
 
     use super::*;
 
-    fn all(seeds: &Seeds) -> Vec<u64> {
+    fn collect_seeds(seeds: &SeedSet) -> Vec<u64> {
         let mut out = Vec::new();
         let mut from = 0;
-        while let Some(seed) = seeds.next(from) {
+        while let Some(seed) = seeds.first_at_or_after(from) {
             out.push(seed);
             from = seed + 1;
         }
@@ -230,9 +230,12 @@ mod tests {
 
     #[test]
     fn seed_list_is_filtered_by_scenario() {
-        let listed = |text| Seeds::listed(text, "swarm", Shard::default());
+        let listed = |text| SeedSet::parse_list(text, "swarm", Shard::default());
         let seeds = listed("# failed\r\n61 swarm\r\n\r\n 7\n9 other\n0x10 # old\n7\n").unwrap();
-        assert_eq!((all(&seeds), seeds.count(), seeds.contains(8)), (vec![7, 16, 61], 3, false));
+        assert_eq!(
+            (collect_seeds(&seeds), seeds.count(), seeds.contains(8)),
+            (vec![7, 16, 61], 3, false)
+        );
         assert_eq!(listed("").unwrap().count(), 0);
         assert!(listed("1\nx").unwrap_err().starts_with("2: `x` is not a seed"));
         assert!(listed("1 2 3").unwrap_err().contains("one seed"));
@@ -240,7 +243,7 @@ mod tests {
 
     #[test]
     fn unknown_scenario_in_seed_list_is_reported() {
-        let check = |text| check_names(text, &["tiny".into()], &["swarm".into()]);
+        let check = |text| check_scenario_names(text, &["tiny".into()], &["swarm".into()]);
         assert_eq!(check("# none failed\n"), Ok(None));
         assert_eq!(check("3 swarm\n4 tiny\n"), Ok(None));
         assert_eq!(check("3 swarm\n4\n"), Ok(None));
@@ -252,24 +255,24 @@ mod tests {
 
     #[test]
     fn shards_are_counted_from_one() {
-        assert_eq!(shard("1/4"), Ok(Shard { number: 1, of: 4 }));
+        assert_eq!(parse_shard("1/4"), Ok(Shard { number: 1, shard_count: 4 }));
         for wrong in ["0/4", "5/4", "1", "1/0", "a/b", "1/99999", ""] {
-            assert!(shard(wrong).is_err(), "{wrong}");
+            assert!(parse_shard(wrong).is_err(), "{wrong}");
         }
-        let seeds = Seeds::of(10..20, shard("2/4").unwrap());
-        assert_eq!(all(&seeds), [13, 17]);
+        let seeds = SeedSet::from_range(10..20, parse_shard("2/4").unwrap());
+        assert_eq!(collect_seeds(&seeds), [13, 17]);
         assert_eq!(seeds.to_string(), "10..20 shard 2/4");
-        assert_eq!(Seeds::from(3..5).to_string(), "3..5");
+        assert_eq!(SeedSet::from(3..5).to_string(), "3..5");
     }
 
     proptest! {
         #[test]
-        fn shards_partition_the_range(from in 0u64..99, len in 1u64..99, of in 1u64..9) {
+        fn shards_partition_the_range(from in 0u64..99, len in 1u64..99, shard_count in 1u64..9) {
             let range = from..from + len;
             let mut union = Vec::new();
-            for number in 1..=of {
-                let seeds = Seeds::of(range.clone(), Shard { number, of });
-                let mine = all(&seeds);
+            for number in 1..=shard_count {
+                let seeds = SeedSet::from_range(range.clone(), Shard { number, shard_count });
+                let mine = collect_seeds(&seeds);
                 prop_assert_eq!(mine.len() as u64, seeds.count());
                 prop_assert!(mine.iter().all(|s| seeds.contains(*s)));
                 union.extend(mine);
@@ -280,8 +283,8 @@ mod tests {
 
         #[test]
         fn shards_near_u64_max_do_not_overflow(number in 1u64..5) {
-            let seeds = Seeds::of(u64::MAX - 9..u64::MAX, Shard { number, of: 4 });
-            prop_assert_eq!(all(&seeds).len() as u64, seeds.count());
+            let seeds = SeedSet::from_range(u64::MAX - 9..u64::MAX, Shard { number, shard_count: 4 });
+            prop_assert_eq!(collect_seeds(&seeds).len() as u64, seeds.count());
         }
     }
 }

@@ -19,10 +19,10 @@ pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
         return None;
     }
     let serve = match command.as_str() {
-        sweep::worker::COMMAND => sweep::worker::serve,
-        study::worker::COMMAND => study::worker::serve,
+        sweep::worker::WORKER_SUBCOMMAND => sweep::worker::serve_seed_requests,
+        study::worker::WORKER_SUBCOMMAND => study::worker::serve_study_requests,
         _ => return None,
     };
-    let memory = memory.parse().map(Size).map_err(|_| child::unexpected_arguments(&args));
-    Some(memory.and_then(child::set_limits).and_then(|()| serve(session, subject, rest)))
+    let memory = memory.parse().map(Size).map_err(|_| child::bad_arguments_error(&args));
+    Some(memory.and_then(child::set_rlimits).and_then(|()| serve(session, subject, rest)))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use host::settings::nearest;
+use host::settings::suggest_spelling;
 use host::text::{self, is_toml};
 use seed::history::Trace;
 use seed::outcome::{Outcome, Verdict};
@@ -14,8 +14,8 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use crate::changes::Changes;
-use crate::error::{Error, join};
+use crate::changes::RunOverrides;
+use crate::error::{Error, join_problems};
 use crate::library::Library;
 use crate::seeds::seed_or_default;
 
@@ -25,28 +25,28 @@ pub struct Session {
     pub registry: &'static Registry,
     /// The available scenarios, profiles and studies.
     pub library: Library,
-    pub(crate) notes: fn(&str),
+    pub(crate) diagnostic_sink: fn(&str),
 }
 
 impl Session {
     /// Creates a session for the project that contains the current directory, searching upwards.
     pub fn new(registry: &'static Registry) -> Session {
-        Session { registry, library: Library::find(registry), notes: |_| {} }
+        Session { registry, library: Library::discover(registry), diagnostic_sink: |_| {} }
     }
 
     /// Sends diagnostics and the output of worker processes to `notes`. By default they are
     /// dropped.
-    pub fn with_notes(self, notes: fn(&str)) -> Session {
-        Session { notes, ..self }
+    pub fn with_diagnostic_sink(self, notes: fn(&str)) -> Session {
+        Session { diagnostic_sink: notes, ..self }
     }
 
     /// Reports a diagnostic, which must consist of complete lines.
-    pub fn note(&self, text: &str) {
-        (self.notes)(text);
+    pub fn emit_diagnostic(&self, text: &str) {
+        (self.diagnostic_sink)(text);
     }
 
     /// The project root, or the current directory outside a project.
-    pub fn root(&self) -> PathBuf {
+    pub fn project_root(&self) -> PathBuf {
         self.library.root().map_or_else(|| PathBuf::from("."), Path::to_path_buf)
     }
 
@@ -72,18 +72,22 @@ impl Session {
     }
 
     /// Loads a scenario by name or path, and applies the `--set` values to it.
-    pub fn scenario(&self, name: &str, sets: &[(String, String)]) -> Result<Arc<Scenario>, Error> {
+    pub fn load_scenario(
+        &self,
+        name: &str,
+        sets: &[(String, String)],
+    ) -> Result<Arc<Scenario>, Error> {
         Ok(Arc::new(self.library.load(name, sets)?))
     }
 
     /// Loads the scenario's fix (`shows.cure`), if it names one.
-    pub fn fix(&self, scenario: &Scenario) -> Result<Option<Arc<Scenario>>, Error> {
+    pub fn load_fix_scenario(&self, scenario: &Scenario) -> Result<Option<Arc<Scenario>>, Error> {
         let fix = scenario.shows.as_ref().and_then(|s| s.cure.as_deref());
-        fix.map(|name| self.scenario(name, &[])).transpose()
+        fix.map(|name| self.load_scenario(name, &[])).transpose()
     }
 
     /// Whether `scenario`, loaded as `name_or_path`, is the fix of the scenario that it is `like`.
-    pub fn is_fix(&self, name_or_path: &str, scenario: &Scenario) -> bool {
+    pub fn is_fix_scenario(&self, name_or_path: &str, scenario: &Scenario) -> bool {
         let like = &scenario.head.like.0;
         let file = if is_toml(like) { like.clone() } else { format!("{like}.toml") };
         let adjacent = Path::new(name_or_path).with_file_name(file);
@@ -92,31 +96,32 @@ impl Session {
         } else {
             like.clone()
         };
-        let fix = self.scenario(&base, &[]).and_then(|base| self.fix(&base));
+        let fix = self.load_scenario(&base, &[]).and_then(|base| self.load_fix_scenario(&base));
         !like.is_empty() && fix.is_ok_and(|fix| fix.is_some_and(|fix| fix.name == scenario.name))
     }
 
     /// Builds the options for a run with these changes. If `seed` is `None`, uses the plan's seed,
     /// or else `MADSIM_TEST_SEED`, or else 0.
-    pub fn options(
+    pub fn run_options(
         &self,
         scenario: &Scenario,
         seed: Option<u64>,
-        changes: &Changes,
+        changes: &RunOverrides,
         trace: Trace,
     ) -> Result<Options, Error> {
         let node = self
             .registry
             .node(&scenario.cluster.node.0)
             .expect("the node was validated when the scenario was loaded");
-        for word in &changes.plants {
+        for word in &changes.injected_bugs {
             let plants = node.plants.iter().map(|p| p.0);
-            require_known(word, plants, &format!("node `{}` has no injected bug", node.word))?;
+            require_known_name(word, plants, &format!("node `{}` has no injected bug", node.word))?;
         }
-        for word in &changes.mute {
-            require_known(word, self.registry.checks.iter().map(|c| c.word), "unknown check")?;
+        for word in &changes.muted_checks {
+            require_known_name(word, self.registry.checks.iter().map(|c| c.word), "unknown check")?;
         }
-        let plan = changes.plan.as_deref().map(|path| self.plan(path, scenario)).transpose()?;
+        let plan =
+            changes.plan_path.as_deref().map(|path| self.load_plan(path, scenario)).transpose()?;
         if let Some(expect) = plan.as_ref().and_then(|plan| plan.expect.as_ref()) {
             changes.check_plan_applied(expect)?;
         }
@@ -125,8 +130,8 @@ impl Session {
         let seed = seed_or_default(seed.or(planned)).map_err(Error::usage)?;
         Ok(Options {
             weave: changes.interleaving,
-            plants: changes.plants.clone(),
-            mute: changes.mute.clone(),
+            plants: changes.injected_bugs.clone(),
+            mute: changes.muted_checks.clone(),
             trace,
             plan,
             branch: changes.branch.or(planned_branch),
@@ -135,13 +140,13 @@ impl Session {
     }
 
     /// Reads a plan file. It is an error if the plan names a different scenario.
-    pub fn plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Error> {
+    pub fn load_plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Error> {
         let name = path.display().to_string();
         let text = text::read(path)?;
         let plan = Plan::parse(&name, &text, self.registry, scenario.cluster.hosts);
-        let plan = plan.map_err(|p| Error::data(join(&p)))?;
+        let plan = plan.map_err(|p| Error::invalid_data(join_problems(&p)))?;
         match &plan.scenario {
-            Some(of) if *of != scenario.name => Err(Error::data(format!(
+            Some(of) if *of != scenario.name => Err(Error::invalid_data(format!(
                 "{name}: plan.scenario: the plan is for scenario `{of}`, not `{}`",
                 scenario.name
             ))),
@@ -152,7 +157,11 @@ impl Session {
     /// Checks that the scenario's `measure.columns` name existing metrics. These are the metrics of
     /// a completed run, plus those in the registry, which a run reports only if their event
     /// occurred.
-    pub fn check_columns(&self, scenario: &Scenario, outcome: &Outcome) -> Result<(), Error> {
+    pub fn check_metric_columns(
+        &self,
+        scenario: &Scenario,
+        outcome: &Outcome,
+    ) -> Result<(), Error> {
         if outcome.verdict == Verdict::Fail {
             return Ok(());
         }
@@ -161,8 +170,8 @@ impl Session {
         let names: BTreeSet<&str> = measured.chain(registered).collect();
         let message = format!("{}: measure.columns: unknown metric", scenario.name);
         for name in &scenario.columns {
-            require_known(name, names.iter().copied(), &message)
-                .map_err(|e| Error::data(e.text))?;
+            require_known_name(name, names.iter().copied(), &message)
+                .map_err(|e| Error::invalid_data(e.message))?;
         }
         Ok(())
     }
@@ -170,7 +179,7 @@ impl Session {
 
 /// Returns a usage error unless `name` is one of `names`. The error starts with `message`, and
 /// suggests alternatives.
-pub fn require_known<'a>(
+pub fn require_known_name<'a>(
     name: &str,
     names: impl IntoIterator<Item = &'a str>,
     message: &str,
@@ -179,7 +188,7 @@ pub fn require_known<'a>(
     if names.contains(&name) {
         return Ok(());
     }
-    let hint = match nearest(name, names.iter().copied()) {
+    let hint = match suggest_spelling(name, names.iter().copied()) {
         Some(near) => format!("; did you mean `{near}`?"),
         None if names.is_empty() => "; none are defined".to_string(),
         None => format!("; expected one of: {}", names.join(", ")),
@@ -196,8 +205,8 @@ mod tests {
     #[test]
     fn unknown_name_suggests_the_closest_match() {
         let error =
-            require_known("vote_befor_fsync", ["vote_before_fsync"], "no plant").unwrap_err();
-        assert_eq!(error.code, exit::USAGE);
-        assert!(error.text.contains("did you mean `vote_before_fsync`?"), "{}", error.text);
+            require_known_name("vote_befor_fsync", ["vote_before_fsync"], "no plant").unwrap_err();
+        assert_eq!(error.exit_code, exit::USAGE);
+        assert!(error.message.contains("did you mean `vote_before_fsync`?"), "{}", error.message);
     }
 }

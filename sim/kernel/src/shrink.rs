@@ -1,15 +1,23 @@
 //! Shrinks a failing plan to the smallest one found that fails in the same way.
 //!
 //! [`Shrinker`] shrinks a seed on all CPUs. [`shrink`] is only the search strategy, and delegates
-//! running the candidates to a [`Judge`].
+//! running the candidates to a [`ShrinkJudge`].
 
 mod search;
 mod strategy;
 mod trial;
 
-pub use search::{Budget, ShrinkResult, Shrinker, Size, Step, size};
-pub use strategy::{Case, FailingCase, Failure, Judge, shrink, waited};
+pub use search::{
+    FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrink_and_measure,
+};
+pub use strategy::{FailingCase, Failure, ShrinkCase, ShrinkJudge, infer_event_trigger, shrink};
 
 // Released names.
 #[doc(hidden)]
 pub use self::FailingCase as Seen;
+#[doc(hidden)]
+pub use self::ShrinkCase as Case;
+#[doc(hidden)]
+pub use self::ShrinkJudge as Judge;
+#[doc(hidden)]
+pub use self::infer_event_trigger as waited;

@@ -1,31 +1,31 @@
 //! Writes the scenario that tests an unmodified program. Its faults come from `storm/default.toml`; the
-//! cluster, the clients and the checks come from a [`Storm`]. The result is an ordinary scenario file, which
+//! cluster, the clients and the checks come from a [`StormConfig`]. The result is an ordinary scenario file, which
 //! users can edit and pass to any command.
 
 use std::path::Path;
 use std::time::Duration;
 
-use host::settings::nearest;
-use host::text::quoted;
+use host::settings::suggest_spelling;
+use host::text::shell_quote;
 
 use crate::error::Error;
-use crate::files::{relative, write_atomically};
+use crate::files::{relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
-use crate::text::toml_string;
+use crate::text::quote_toml_string;
 
-const DEFAULT: &str = include_str!("storm/default.toml");
+const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
 /// The comments in `default.toml` that mark the start of all faults, and of the faults that need
 /// several hosts.
-const ALL_FAULTS: &str = "# Faults on any number of hosts.";
-const CLUSTER_FAULTS: &str = "# Faults between two or more hosts.";
+const ALL_FAULTS_MARKER: &str = "# Faults on any number of hosts.";
+const CLUSTER_FAULTS_MARKER: &str = "# Faults between two or more hosts.";
 /// The time from boot to the first request. `default.toml` assumes this value.
-const CLIENT_DELAY: Duration = Duration::from_secs(1);
+const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Protocol {
+pub enum ClientProtocol {
     /// The Redis commands `SET` and `GET`.
     Redis,
     /// The memcached commands `set` and `get`.
@@ -37,31 +37,31 @@ pub enum Protocol {
 /// A program and how to test it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Storm {
+pub struct StormConfig {
     /// The program and its arguments; never empty.
     command: Vec<String>,
     /// The number of hosts.
-    pub hosts: u64,
+    pub host_count: u64,
     /// The command for all hosts except the first, if it differs.
-    pub others: Option<String>,
+    pub other_hosts_command: Option<String>,
     /// Environment variables, as `NAME=VALUE`.
     pub env: Vec<String>,
     /// Files to copy onto each disk, as `SOURCE:DESTINATION`.
-    pub files: Vec<String>,
+    pub files_to_copy: Vec<String>,
     /// Whether fsync guarantees only what POSIX requires, and not what ext4 does.
-    pub posix_journal: bool,
+    pub posix_only_fsync: bool,
     /// The protocol of the built-in clients. By default it is inferred from the program's name.
-    pub speaks: Option<Protocol>,
+    pub protocol: Option<ClientProtocol>,
     /// The program's port. By default it is inferred from the program's name or arguments.
     pub port: Option<u16>,
     /// A command that replaces the built-in clients.
-    pub client: Option<String>,
+    pub client_command: Option<String>,
     /// The number of concurrent clients; by default 4 built-in ones, or one command.
-    pub clients: Option<u64>,
+    pub client_count: Option<u64>,
     /// How long clients send requests, in virtual time.
-    pub duration: Duration,
+    pub load_duration: Duration,
     /// Whether to inject only the final fault.
-    pub calm: bool,
+    pub final_fault_only: bool,
     /// Whether to skip the check `linearizable`.
     pub allow_stale_reads: bool,
     /// Keys of `[check]` with their values.
@@ -70,50 +70,66 @@ pub struct Storm {
 
 /// The defaults for a well-known server, which is recognised by its program name.
 struct KnownServer {
-    name: &'static str,
-    speaks: Protocol,
+    program_name: &'static str,
+    protocol: ClientProtocol,
     port: u16,
     /// A flag and value that the server needs to accept connections from other hosts.
-    option: Option<[&'static str; 2]>,
+    remote_access_flag: Option<[&'static str; 2]>,
 }
 
-const UNPROTECTED: Option<[&str; 2]> = Some(["--protected-mode", "no"]);
+const PROTECTED_MODE_OFF: Option<[&str; 2]> = Some(["--protected-mode", "no"]);
 const KNOWN_SERVERS: &[KnownServer] = &[
-    KnownServer { name: "redis-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
-    KnownServer { name: "valkey-server", speaks: Protocol::Redis, port: 6379, option: UNPROTECTED },
-    KnownServer { name: "memcached", speaks: Protocol::Memcached, port: 11211, option: None },
+    KnownServer {
+        program_name: "redis-server",
+        protocol: ClientProtocol::Redis,
+        port: 6379,
+        remote_access_flag: PROTECTED_MODE_OFF,
+    },
+    KnownServer {
+        program_name: "valkey-server",
+        protocol: ClientProtocol::Redis,
+        port: 6379,
+        remote_access_flag: PROTECTED_MODE_OFF,
+    },
+    KnownServer {
+        program_name: "memcached",
+        protocol: ClientProtocol::Memcached,
+        port: 11211,
+        remote_access_flag: None,
+    },
 ];
 
-impl Storm {
+impl StormConfig {
     /// The default test of a program: one host, for 5 s.
-    pub fn new(program: &str, arguments: &[String]) -> Storm {
-        Storm {
+    pub fn new(program: &str, arguments: &[String]) -> StormConfig {
+        StormConfig {
             command: [&[program.to_string()], arguments].concat(),
-            hosts: 1,
-            others: None,
+            host_count: 1,
+            other_hosts_command: None,
             env: Vec::new(),
-            files: Vec::new(),
-            posix_journal: false,
-            speaks: None,
+            files_to_copy: Vec::new(),
+            posix_only_fsync: false,
+            protocol: None,
             port: None,
-            client: None,
-            clients: None,
-            duration: Duration::from_secs(5),
-            calm: false,
+            client_command: None,
+            client_count: None,
+            load_duration: Duration::from_secs(5),
+            final_fault_only: false,
             allow_stale_reads: false,
             check_settings: Vec::new(),
         }
     }
 
     /// Checks that the program exists, and writes the scenario to `path` or to the session's state
-    /// directory. Returns the file's path in the form that [`Session::scenario`] accepts.
-    pub fn save(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
-        programs::find(&quoted(&self.command[0])).map_err(Error::data)?;
-        self.placeholder_notes().iter().for_each(|note| session.note(note));
-        if self.others.is_some() && self.hosts == 1 {
-            session.note("note: --others has no effect with a single host; add --hosts\n");
+    /// directory. Returns the file's path in the form that [`Session::load_scenario`] accepts.
+    pub fn write_scenario(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
+        programs::find(&shell_quote(&self.command[0])).map_err(Error::invalid_data)?;
+        self.placeholder_typo_notes().iter().for_each(|note| session.emit_diagnostic(note));
+        if self.other_hosts_command.is_some() && self.host_count == 1 {
+            session
+                .emit_diagnostic("note: --others has no effect with a single host; add --hosts\n");
         }
-        let text = self.scenario()?;
+        let text = self.scenario_toml()?;
         let path = match path {
             Some(path) => path.to_path_buf(),
             None => {
@@ -126,30 +142,33 @@ impl Storm {
                     Some(_) => String::new(),
                     None => format!("-{}", &short_hash(text.as_bytes())[..8]),
                 };
-                directory.join(format!("{}{suffix}.toml", self.name()))
+                directory.join(format!("{}{suffix}.toml", self.program_name()))
             }
         };
         write_atomically(&path, &text)?;
-        Ok(relative(&path))
+        Ok(relative_to_cwd(&path))
     }
 
     /// The program's file name.
-    fn name(&self) -> &str {
+    fn program_name(&self) -> &str {
         self.command[0].rsplit('/').next().unwrap_or(&self.command[0])
     }
 
     fn known_server(&self) -> Option<&'static KnownServer> {
-        KNOWN_SERVERS.iter().find(|known| known.name == self.name())
+        KNOWN_SERVERS.iter().find(|known| known.program_name == self.program_name())
     }
 
     /// Returns a note for each `{name}` in the commands that looks like a mistyped placeholder.
-    fn placeholder_notes(&self) -> Vec<String> {
+    fn placeholder_typo_notes(&self) -> Vec<String> {
         let known = ["id", "host", "hosts", "peers", "here"];
-        let braced =
-            self.command.iter().chain(&self.client).flat_map(|word| word.split('{').skip(1));
+        let braced = self
+            .command
+            .iter()
+            .chain(&self.client_command)
+            .flat_map(|word| word.split('{').skip(1));
         let words = braced.filter_map(|rest| rest.split(['}', ':']).next());
         let note = |word: &str| {
-            let near = nearest(word, known).filter(|_| !known.contains(&word))?;
+            let near = suggest_spelling(word, known).filter(|_| !known.contains(&word))?;
             Some(format!(
                 "note: `{{{word}}}` is not a placeholder, and is passed to the program \
                  unchanged; did you mean `{{{near}}}`?\n"
@@ -159,73 +178,86 @@ impl Storm {
     }
 
     /// The text of the scenario.
-    fn scenario(&self) -> Result<String, Error> {
-        let duration = host::unit::show(CLIENT_DELAY + self.duration);
-        let end =
-            if self.calm { Some(ALL_FAULTS) } else { (self.hosts == 1).then_some(CLUSTER_FAULTS) };
-        let faults = end.and_then(|end| DEFAULT.split_once(end)).map_or(DEFAULT, |(kept, _)| kept);
+    fn scenario_toml(&self) -> Result<String, Error> {
+        let duration = host::unit::show_duration(CLIENT_START_DELAY + self.load_duration);
+        let end = if self.final_fault_only {
+            Some(ALL_FAULTS_MARKER)
+        } else {
+            (self.host_count == 1).then_some(CLUSTER_FAULTS_MARKER)
+        };
+        let faults = end
+            .and_then(|end| DEFAULT_STORM_TOML.split_once(end))
+            .map_or(DEFAULT_STORM_TOML, |(kept, _)| kept);
         Ok(format!(
             "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
-            toml_string(&format!("{} under the default storm faults", self.name())),
+            quote_toml_string(&format!("{} under the default storm faults", self.program_name())),
             faults.replace("{duration}", &duration).trim_end(),
-            self.cluster(),
-            self.workload()?,
-            self.checks()
+            self.cluster_toml(),
+            self.workload_toml()?,
+            self.checks_toml()
         ))
     }
 
-    fn cluster(&self) -> String {
-        let option = self.known_server().and_then(|known| known.option);
+    fn cluster_toml(&self) -> String {
+        let option = self.known_server().and_then(|known| known.remote_access_flag);
         let option = option.filter(|[name, _]| !self.command.iter().any(|word| word == name));
         let command = self.command.iter().map(String::as_str).chain(option.into_iter().flatten());
-        let line =
-            |words: &mut dyn Iterator<Item = &str>| words.map(quoted).collect::<Vec<_>>().join(" ");
+        let line = |words: &mut dyn Iterator<Item = &str>| {
+            words.map(shell_quote).collect::<Vec<_>>().join(" ")
+        };
         let settings = [
             ("run", line(&mut { command })),
-            ("others", self.others.clone().unwrap_or_default()),
+            ("others", self.other_hosts_command.clone().unwrap_or_default()),
             ("env", line(&mut self.env.iter().map(String::as_str))),
-            ("files", line(&mut self.files.iter().map(String::as_str))),
-            ("journal", if self.posix_journal { "posix".into() } else { String::new() }),
+            ("files", line(&mut self.files_to_copy.iter().map(String::as_str))),
+            ("journal", if self.posix_only_fsync { "posix".into() } else { String::new() }),
         ];
-        let head =
-            format!("[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n", self.hosts);
-        head + &assignments(&settings)
+        let head = format!(
+            "[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n",
+            self.host_count
+        );
+        head + &format_toml_assignments(&settings)
     }
 
-    fn workload(&self) -> Result<String, Error> {
-        let kind_keys = match &self.client {
+    fn workload_toml(&self) -> Result<String, Error> {
+        let kind_keys = match &self.client_command {
             Some(client) => {
-                let run = toml_string(client);
+                let run = quote_toml_string(client);
                 format!(
                     "kind = \"program\"\nrun = {run}\nthink = \"100ms..300ms\"\nwithin = \"20s\"\n"
                 )
             }
             None => {
-                let (speaks, port) = self.protocol()?;
+                let (speaks, port) = self.infer_protocol_and_port()?;
                 let word = format!("{speaks:?}").to_lowercase();
                 format!(
                     "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\nthink = \"10ms..50ms\"\n"
                 )
             }
         };
-        let clients = self.clients.unwrap_or(if self.client.is_some() { 1 } else { 4 });
-        let delay = host::unit::show(CLIENT_DELAY);
+        let clients =
+            self.client_count.unwrap_or(if self.client_command.is_some() { 1 } else { 4 });
+        let delay = host::unit::show_duration(CLIENT_START_DELAY);
         // The count is effectively unlimited: clients run until the load phase ends.
         Ok(format!(
             "[[workload]]\n{kind_keys}clients = {clients}\ndelay = \"{delay}\"\ncount = 1000000\n"
         ))
     }
 
-    fn checks(&self) -> String {
+    fn checks_toml(&self) -> String {
         let mut always = vec!["\"acked_durable\""];
         always.extend((!self.allow_stale_reads).then_some("\"linearizable\""));
-        always.extend(self.client.is_some().then_some("\"command_succeeds\""));
-        format!("[check]\nalways = [{}]\n{}", always.join(", "), assignments(&self.check_settings))
+        always.extend(self.client_command.is_some().then_some("\"command_succeeds\""));
+        format!(
+            "[check]\nalways = [{}]\n{}",
+            always.join(", "),
+            format_toml_assignments(&self.check_settings)
+        )
     }
 
     /// The built-in clients' protocol and port.
-    fn protocol(&self) -> Result<(Protocol, u16), Error> {
-        let speaks = self.speaks.or(self.known_server().map(|known| known.speaks));
+    fn infer_protocol_and_port(&self) -> Result<(ClientProtocol, u16), Error> {
+        let speaks = self.protocol.or(self.known_server().map(|known| known.protocol));
         let port_arg = self.command.iter().position(|word| word == "--port" || word == "-p");
         let port_arg = port_arg.and_then(|at| self.command.get(at + 1)?.parse().ok());
         let port = self.port.or(port_arg).or(self.known_server().map(|known| known.port));
@@ -234,7 +266,7 @@ impl Storm {
             (None, _) => Err(Error::usage(format!(
                 "cannot infer the protocol of `{}`; pass `--speaks redis`, `memcached` or \
                  `http`, or supply a client with `--client COMMAND`",
-                self.name()
+                self.program_name()
             ))),
             (_, None) => Err(Error::usage(
                 "cannot infer the port that the program listens on; pass `--port`",
@@ -244,7 +276,7 @@ impl Storm {
 }
 
 /// Formats a TOML assignment for each non-empty value.
-fn assignments(settings: &[(&str, String)]) -> String {
+fn format_toml_assignments(settings: &[(&str, String)]) -> String {
     let set = settings.iter().filter(|(_, value)| !value.is_empty());
-    set.map(|(key, value)| format!("{key} = {}\n", toml_string(value))).collect()
+    set.map(|(key, value)| format!("{key} = {}\n", quote_toml_string(value))).collect()
 }

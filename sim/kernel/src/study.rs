@@ -43,7 +43,13 @@ pub(crate) mod worker;
 
 pub use cells::LoadedStudy;
 pub use config::StudyConfig;
-pub use definition::{Constraint, Map, Recommend, Study};
-pub use outcome::{FailedRuns, StudyResult};
-pub use run::{RunCounts, StudyRunner};
+pub use definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
+pub use outcome::{FailedRunGroup, StudyResult};
+pub use run::{StudyProgress, StudyRunner};
 pub use spec::StudySpec;
+
+// Released names.
+#[doc(hidden)]
+pub use self::HeatMapSpec as Map;
+#[doc(hidden)]
+pub use self::RecommendationRule as Recommend;

@@ -46,7 +46,7 @@
 //! others, is run twice and only counts as finished after its second run. The scenario's [saved
 //! plans](crate::kept) are replayed first, and the sweep fails if one of them still fails.
 //!
-//! Seeds run on threads unless [`Workers::isolation`] selects processes, as the command line does.
+//! Seeds run on threads unless [`WorkerConfig::isolation`] selects processes, as the command line does.
 
 // Public only for the other crates of this workspace.
 #[doc(hidden)]
@@ -69,12 +69,12 @@ mod state;
 pub mod tally;
 pub(crate) mod worker;
 
-pub use config::{Directory, Policy, Resume, SeedList, SweepConfig};
-pub use merge::merge;
-pub use other_build::OtherBuild;
-pub use outcome::{Gap, SweepResult};
+pub use config::{FailurePolicy, ResultsDirectory, ResumeMode, SeedList, SweepConfig};
+pub use merge::merge_sweeps;
+pub use other_build::BuildMismatch;
+pub use outcome::{MergeGap, SweepResult};
 pub use run::{OpenSweep, Sweep, SweepHandle};
-pub use runner::{Isolation, PeakUsage, Workers};
+pub use runner::{Isolation, PeakUsage, WorkerConfig};
 pub use spec::RunSpec;
-pub use state::Event;
-pub use tally::{Tally, Tolerance};
+pub use state::SweepEvent;
+pub use tally::{InconclusiveTolerance, SweepTally};

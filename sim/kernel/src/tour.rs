@@ -9,12 +9,12 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
-use crate::parallel::{self, Stop};
+use crate::parallel::{self, ShouldStopFn};
 use crate::session::Session;
 
 /// The scenarios of the tour, each with its fix. There is at least one.
-pub struct Tour {
-    stops: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
+pub struct ScenarioTour {
+    scenarios_with_fixes: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
 }
 
 /// The result of a tour.
@@ -30,9 +30,9 @@ pub struct TourResult {
 #[non_exhaustive]
 pub struct TourStop {
     /// The run of the scenario that shows a failure.
-    pub failure: TourRun,
+    pub failing_run: TourRun,
     /// The run of the scenario that fixes the failure, if there is one.
-    pub fix: Option<TourRun>,
+    pub fixed_run: Option<TourRun>,
 }
 
 /// One run of a tour.
@@ -44,19 +44,20 @@ pub struct TourRun {
     pub outcome: Outcome,
 }
 
-impl Tour {
+impl ScenarioTour {
     /// Loads the tour. Fails if no scenario belongs to it.
-    pub fn load(session: &Session) -> Result<Tour, Error> {
-        let mut stops = Vec::new();
+    pub fn load(session: &Session) -> Result<ScenarioTour, Error> {
+        let mut scenarios_with_fixes = Vec::new();
         for name in session.library.scenario_names() {
-            let failure = session.scenario(&name, &[])?;
+            let failure = session.load_scenario(&name, &[])?;
             if failure.shows.as_ref().is_some_and(|shows| shows.tour > 0) {
-                let fix = session.fix(&failure)?;
-                stops.push((failure, fix));
+                let fix = session.load_fix_scenario(&failure)?;
+                scenarios_with_fixes.push((failure, fix));
             }
         }
-        stops.sort_by_key(|(failure, _)| failure.shows.as_ref().map(|shows| shows.tour));
-        if stops.is_empty() {
+        scenarios_with_fixes
+            .sort_by_key(|(failure, _)| failure.shows.as_ref().map(|shows| shows.tour));
+        if scenarios_with_fixes.is_empty() {
             let home = session.registry.home();
             let text = format!(
                 "there is no tour: no scenario in {home}/scenarios has `[shows] tour = 1`; run \
@@ -65,16 +66,18 @@ impl Tour {
             );
             return Err(Error::usage(text));
         }
-        Ok(Tour { stops })
+        Ok(ScenarioTour { scenarios_with_fixes })
     }
 
     /// The number of runs.
-    pub fn runs(&self) -> usize {
+    pub fn run_count(&self) -> usize {
         self.scenarios().count()
     }
 
     fn scenarios(&self) -> impl Iterator<Item = &Arc<Scenario>> {
-        self.stops.iter().flat_map(|(failure, fix)| std::iter::once(failure).chain(fix))
+        self.scenarios_with_fixes
+            .iter()
+            .flat_map(|(failure, fix)| std::iter::once(failure).chain(fix))
     }
 
     /// Runs the tour. Returns `None` if `stop` prevented a run. Only the first scenario is traced,
@@ -84,7 +87,7 @@ impl Tour {
         session: &Session,
         seed: u64,
         first_trace: Trace,
-        stop: Stop<'_>,
+        stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<Option<TourResult>, Error> {
         let mut runs = Vec::new();
@@ -92,7 +95,7 @@ impl Tour {
             let trace = if runs.is_empty() { first_trace } else { Trace::Off };
             runs.push((scenario, Options { trace, ..Options::seed(seed) }));
         }
-        let outcomes = parallel::run_all(session, &runs, stop, progress)?;
+        let outcomes = parallel::run_scenarios_parallel(session, &runs, stop, progress)?;
         if outcomes.len() < runs.len() {
             return Ok(None);
         }
@@ -101,9 +104,9 @@ impl Tour {
             scenario: scenario.clone(),
             outcome: outcomes.next().expect("one outcome per scenario"),
         };
-        let stops = self.stops.iter().map(|(failure, fix)| TourStop {
-            failure: next(failure),
-            fix: fix.as_ref().map(&mut next),
+        let stops = self.scenarios_with_fixes.iter().map(|(failure, fix)| TourStop {
+            failing_run: next(failure),
+            fixed_run: fix.as_ref().map(&mut next),
         });
         Ok(Some(TourResult { seed, stops: stops.collect() }))
     }
@@ -112,7 +115,8 @@ impl Tour {
 impl TourResult {
     /// The first nonzero exit code of the runs, or 0.
     pub fn exit_code(&self) -> i32 {
-        let runs = self.stops.iter().flat_map(|s| std::iter::once(&s.failure).chain(&s.fix));
+        let runs =
+            self.stops.iter().flat_map(|s| std::iter::once(&s.failing_run).chain(&s.fixed_run));
         runs.map(|run| run.outcome.exit_code()).find(|code| *code != exit::OK).unwrap_or(exit::OK)
     }
 }

@@ -5,14 +5,14 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 
 use host::text;
-use seed::digest::Entry;
+use seed::digest::DigestEntry;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::files::write_atomically;
 use crate::json;
 
-/// The JSON representation of an [`Entry`].
+/// The JSON representation of an [`DigestEntry`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TraceLine {
     n: u64,
@@ -25,7 +25,7 @@ pub struct TraceLine {
 
 impl TraceLine {
     /// Converts an entry to its JSON representation.
-    pub fn of(entry: &Entry) -> TraceLine {
+    pub fn from_entry(entry: &DigestEntry) -> TraceLine {
         TraceLine {
             n: entry.number,
             at_ns: entry.at,
@@ -36,38 +36,47 @@ impl TraceLine {
     }
 
     /// Converts the line back to an entry. Returns `None` if `state` is not a hexadecimal number.
-    pub(crate) fn into_entry(self) -> Option<Entry> {
+    pub(crate) fn into_entry(self) -> Option<DigestEntry> {
         let state = u128::from_str_radix(&self.state, 16).ok()?;
-        Some(Entry { number: self.n, at: self.at_ns, host: self.host, text: self.text, state })
+        Some(DigestEntry {
+            number: self.n,
+            at: self.at_ns,
+            host: self.host,
+            text: self.text,
+            state,
+        })
     }
 }
 
 /// Writes a trace file.
-pub fn write(path: &Path, entries: &[Entry]) -> Result<(), Error> {
-    let text: String = entries.iter().map(|entry| json::line(&TraceLine::of(entry))).collect();
+pub fn write_trace_file(path: &Path, entries: &[DigestEntry]) -> Result<(), Error> {
+    let text: String =
+        entries.iter().map(|entry| json::to_json_line(&TraceLine::from_entry(entry))).collect();
     write_atomically(path, &text)
 }
 
 /// Reads a trace file, which must not be empty.
-pub fn read(path: &Path) -> Result<Vec<Entry>, Error> {
+pub fn read_trace_file(path: &Path) -> Result<Vec<DigestEntry>, Error> {
     let file = File::open(path).map_err(|e| Error::io(path, &e))?;
-    let lines = text::decoded(BufReader::new(file)).map_err(|e| Error::input(path, &e))?.lines();
+    let lines = text::utf8_reader(BufReader::new(file))
+        .map_err(|e| Error::unreadable_input(path, &e))?
+        .lines();
     let mut entries = Vec::new();
     for (i, line) in lines.enumerate() {
-        let line = line.map_err(|e| Error::input(path, &e))?;
-        let Some(entry) = parse(&line) else {
+        let line = line.map_err(|e| Error::unreadable_input(path, &e))?;
+        let Some(entry) = parse_trace_line(&line) else {
             let text = format!("{}:{}: not a valid trace entry", path.display(), i + 1);
-            return Err(Error::data(text));
+            return Err(Error::invalid_data(text));
         };
         entries.push(entry);
     }
     if entries.is_empty() {
-        return Err(Error::data(format!("{}: the trace file is empty", path.display())));
+        return Err(Error::invalid_data(format!("{}: the trace file is empty", path.display())));
     }
     Ok(entries)
 }
 
-fn parse(line: &str) -> Option<Entry> {
+fn parse_trace_line(line: &str) -> Option<DigestEntry> {
     serde_json::from_str::<TraceLine>(line).ok()?.into_entry()
 }
 
@@ -82,8 +91,8 @@ mod tests {
         fn entry_round_trips_through_json(
             number: u64, at: u64, host in ".{0,9}", text in ".{0,40}", state: u128,
         ) {
-            let one = Entry { number, at, host, text, state };
-            prop_assert_eq!(parse(&json::line(&TraceLine::of(&one))), Some(one));
+            let one = DigestEntry { number, at, host, text, state };
+            prop_assert_eq!(parse_trace_line(&json::to_json_line(&TraceLine::from_entry(&one))), Some(one));
         }
     }
 }

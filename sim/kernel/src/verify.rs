@@ -10,8 +10,8 @@ mod witness;
 pub use compare::{
     Difference, DivergencePoint, HostDivergence, RunFingerprint, compare, find_divergence,
 };
-pub use run::{Divergence, Mismatch, VerifyResult, verify};
-pub use witness::witness;
+pub use run::{Divergence, RunMismatch, VerifyResult, verify};
+pub use witness::run_perturbed_child;
 
 // Released names.
 #[doc(hidden)]

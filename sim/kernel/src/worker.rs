@@ -10,4 +10,4 @@ mod process;
 
 pub use pool::{SeedResponse, TaskSource, WorkerMessage, WorkerPool};
 pub(crate) use process::WORKER_NAME;
-pub use process::{LaunchConfig, WorkerProcess};
+pub use process::{WorkerLaunchConfig, WorkerProcess};

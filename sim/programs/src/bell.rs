@@ -117,7 +117,7 @@ pub async fn any_until(clock: &Clock, bells: Vec<Arc<Bell>>, until: Option<Mono>
         None => any(bells).await,
         Some(until) => {
             let left = until.since(clock.now());
-            return !left.is_zero() && clock.within(left, any(bells)).await.is_some();
+            return !left.is_zero() && clock.timeout(left, any(bells)).await.is_some();
         }
     }
     true

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use host::{Addr, Class, Conn, Host, Style};
+use host::{Addr, Conn, DeliveryMode, Host, IoClass};
 
 use crate::address::{Address, host_at, of_host};
 use crate::bell::{Bell, any, lock};
@@ -18,7 +18,7 @@ use crate::machine::Machine;
 use crate::queue::{CONNECTION, Queue};
 use crate::socket::Socket;
 
-const CLASS: Class = Class("program");
+const CLASS: IoClass = IoClass("program");
 /// For so long the first datagram to an address waits for its link.
 const DIAL: Duration = Duration::from_secs(1);
 
@@ -67,7 +67,7 @@ impl Links {
 }
 
 async fn carry(host: Host, to: Addr, queue: Arc<Queue>) {
-    let Ok(conn) = host.net().dial(&to, DIAL, Style::Datagram).await else {
+    let Ok(conn) = host.net().dial(&to, DIAL, DeliveryMode::Datagram).await else {
         return queue.abandon();
     };
     let (mut sender, _receiver) = conn.split();

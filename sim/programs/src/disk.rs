@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::{Chunks, Class, File, Host, OpenMode};
+use host::{Chunks, File, Host, IoClass, OpenMode};
 
 use crate::bell::lock;
 use crate::errno::{Errno, MISSING, Outcome};
@@ -28,7 +28,7 @@ use crate::names::{self, Kind, stored};
 use crate::{Journal, Program};
 
 /// What faults may select a program's writes by.
-pub const CLASS: Class = Class("program");
+pub const CLASS: IoClass = IoClass("program");
 /// Folders that every host has.
 const FOLDERS: &[&str] = &[
     "/", "/data", "/dev", "/dev/shm", "/home", "/run", "/tmp", "/var", "/var/lib", "/var/log",
@@ -148,7 +148,7 @@ impl Disk {
         }
         let there = disk.disk.list("").await?;
         let new = there.is_empty();
-        let remains = host.inherit::<Remains>();
+        let remains = host.take_retained::<Remains>();
         for name in there {
             let (path, kind, mode) = names::read(&name);
             if remains.is_none() && MEMORY.iter().any(|memory| path.starts_with(memory)) {
@@ -438,7 +438,7 @@ impl Disk {
 
     /// Free bytes.
     pub async fn space(&self) -> Outcome<u64> {
-        Ok(self.disk.space().await?)
+        Ok(self.disk.free_bytes().await?)
     }
 
     /// Every file's path.

@@ -2,7 +2,7 @@
 //! in the timeline with their virtual time and are hashed into the digest. Internal events are not
 //! included, because the program itself would have to emit them.
 
-use host::{DigestWriter, Event, Weight};
+use host::{DigestWriter, Event, EventWeight};
 
 /// An event observed in a program or its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,10 +99,10 @@ impl Event for ProgramEvent {
         };
     }
 
-    fn weight(&self) -> Weight {
+    fn weight(&self) -> EventWeight {
         match self {
-            ProgramEvent::Printed { .. } | ProgramEvent::Ended { .. } => Weight::Detail,
-            _ => Weight::Story,
+            ProgramEvent::Printed { .. } | ProgramEvent::Ended { .. } => EventWeight::Detail,
+            _ => EventWeight::Story,
         }
     }
 

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use host::{DigestWriter, Event, Weight};
+use host::{DigestWriter, Event, EventWeight};
 use judge::Datum;
-use judge::recorded::{Kind, brief};
+use judge::recorded::{JepsenEventType, abbreviated_edn};
 
 /// An operation that a client requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,20 +59,22 @@ impl Request {
     }
 
     /// The request with its result: `read "k" -> 1`.
-    pub fn describe_result(&self, kind: Kind, output: &Datum) -> String {
+    pub fn describe_result(&self, kind: JepsenEventType, output: &Datum) -> String {
         let request = self.describe();
         let has_result = *output != self.input && *output != Datum::Absent;
         match kind {
-            Kind::Ok if self.is_read() || has_result => format!("{request} -> {}", show(output)),
-            Kind::Ok | Kind::Invoke => request,
-            Kind::Fail => format!("{request} (failed)"),
-            Kind::Info => format!("{request} (outcome unknown)"),
+            JepsenEventType::Ok if self.is_read() || has_result => {
+                format!("{request} -> {}", show(output))
+            }
+            JepsenEventType::Ok | JepsenEventType::Invoke => request,
+            JepsenEventType::Fail => format!("{request} (failed)"),
+            JepsenEventType::Info => format!("{request} (outcome unknown)"),
         }
     }
 }
 
 fn show(value: &Datum) -> String {
-    if *value == Datum::Absent { "null".to_string() } else { brief(value) }
+    if *value == Datum::Absent { "null".to_string() } else { abbreviated_edn(value) }
 }
 
 /// An event in a client's history.
@@ -103,7 +105,7 @@ pub enum HistoryEvent {
         /// The requested operation.
         request: Arc<Request>,
         /// `Ok`, `Fail` or `Info`.
-        kind: Kind,
+        kind: JepsenEventType,
         /// The result.
         output: Datum,
     },
@@ -112,7 +114,7 @@ pub enum HistoryEvent {
         /// The requested operation.
         request: Arc<Request>,
         /// `Ok`, `Fail` or `Info`.
-        kind: Kind,
+        kind: JepsenEventType,
         /// The result.
         output: Datum,
     },
@@ -179,22 +181,22 @@ impl Event for HistoryEvent {
                 facts.num(*id)
             }
             HistoryEvent::Completed { id, kind, output, .. } => {
-                facts.num(*id).word(kind.word()).word(&output.to_string())
+                facts.num(*id).word(kind.as_str()).word(&output.to_string())
             }
             HistoryEvent::Reported { request, kind, output } => {
                 note(facts, request);
-                facts.word(kind.word()).word(&output.to_string())
+                facts.word(kind.as_str()).word(&output.to_string())
             }
             HistoryEvent::Rejected { line, .. } => facts.word(line),
         };
     }
 
-    fn weight(&self) -> Weight {
+    fn weight(&self) -> EventWeight {
         match self {
             HistoryEvent::RunStarted { .. }
             | HistoryEvent::RunExited { .. }
-            | HistoryEvent::Rejected { .. } => Weight::Fine,
-            _ => Weight::Detail,
+            | HistoryEvent::Rejected { .. } => EventWeight::Fine,
+            _ => EventWeight::Detail,
         }
     }
 }

@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use host::{Addr, Class, Conn, Host, Listener, Receiver, Sender, Style};
+use host::{Addr, Conn, DeliveryMode, Host, IoClass, Listener, Receiver, Sender};
 
 use crate::address::{Address, host_at, of_host};
 use crate::bell::{Bell, any, lock};
@@ -22,7 +22,7 @@ use crate::queue::{CONNECTION, Queue};
 use crate::socket::{Ends, Socket};
 
 /// What faults may select a program's bytes by.
-const CLASS: Class = Class("program");
+const CLASS: IoClass = IoClass("program");
 /// After so long a connection request is given up. Source: tcp(7), `tcp_syn_retries` = 6.
 const DIAL: Duration = Duration::from_secs(127);
 /// The most that is sent as one piece.
@@ -119,7 +119,7 @@ pub fn dial(host: &Host, socket: &Arc<Socket>, to: Address, framed: bool) -> Out
     let me = host.clone();
     let socket = Arc::downgrade(socket);
     host.thread("main").spawn("dial", async move {
-        let dialled = me.net().dial(&address, DIAL, Style::Stream).await;
+        let dialled = me.net().dial(&address, DIAL, DeliveryMode::Stream).await;
         let Some(socket) = socket.upgrade() else { return };
         match dialled {
             Ok(conn) => {

@@ -83,7 +83,7 @@ impl Drop for Boot {
         for thread in self.0.turns.threads() {
             life::end(&self.0, &thread.process, libc::SIGKILL);
         }
-        self.0.host.leave(self.0.twins.remains());
+        self.0.host.retain_for_next_boot(self.0.twins.remains());
     }
 }
 

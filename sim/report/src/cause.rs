@@ -2,49 +2,63 @@
 //! branches that fail, with its 95% confidence interval. The events of the interval in which that
 //! fraction rises most are listed below.
 
-use host::unit::show;
-use kernel::cause::{CauseResult, Rung, Stopped, knee};
-use kernel::changes::Changes;
+use host::unit::show_duration;
+use kernel::cause::{CauseSearchResult, EarlyStopReason, Rung, knee};
+use kernel::changes::RunOverrides;
 use kernel::outcome::Outcome;
 use serde::Serialize;
 
 use crate::run::timeline;
-use crate::table::{row, table};
-use crate::terminal::Paint;
-use crate::text::instant;
+use crate::table::{render_table, table_row};
+use crate::terminal::ColourMode;
+use crate::text::format_timestamp;
 
 /// The width of a full bar, in characters.
 const BAR_WIDTH: usize = 40;
 /// The maximum number of events listed for the deciding interval.
-const EVENTS_MAX: usize = 12;
+const LISTED_EVENTS_MAX: usize = 12;
 
 /// The output of `cause`.
-pub fn text(result: &CauseResult, outcome: &Outcome, changes: &Changes) -> String {
+pub fn render_text(
+    result: &CauseSearchResult,
+    outcome: &Outcome,
+    changes: &RunOverrides,
+) -> String {
     let head =
-        format!("{}   seed {}  {}", outcome.scenario, outcome.seed, changes.shell_arguments());
-    format!("{}\n\n{}", head.trim_end(), failure_rates(result, outcome, Paint::stdout()))
+        format!("{}   seed {}  {}", outcome.scenario, outcome.seed, changes.to_shell_arguments());
+    format!(
+        "{}\n\n{}",
+        head.trim_end(),
+        render_failure_rates(result, outcome, ColourMode::for_stdout())
+    )
 }
 
 /// The section that `run --why` appends to a run's report.
-pub fn why(result: Option<&CauseResult>, outcome: &Outcome) -> String {
+pub fn render_why_section(result: Option<&CauseSearchResult>, outcome: &Outcome) -> String {
     match result {
-        Some(result) => format!("\nwhy\n{}", failure_rates(result, outcome, Paint::stdout())),
+        Some(result) => {
+            format!("\nwhy\n{}", render_failure_rates(result, outcome, ColourMode::for_stdout()))
+        }
         None => "\nwhy\n  no check was violated\n".to_string(),
     }
 }
 
 /// Renders the failure rate at each branch time, followed by the events in the deciding interval.
-fn failure_rates(result: &CauseResult, outcome: &Outcome, paint: Paint) -> String {
+fn render_failure_rates(
+    result: &CauseSearchResult,
+    outcome: &Outcome,
+    paint: ColourMode,
+) -> String {
     let mut text = format!(
         "  {} is violated at {} s. Each row reruns the seed with different random choices\n  \
          from that time on, and counts the branches that fail in the same way:\n\n",
-        result.check,
-        instant(result.violated_at)
+        result.violated_check,
+        format_timestamp(result.violated_at)
     );
-    let knee = knee(&result.ladder);
-    let mut rows = vec![row(["branch at", "failed", "95% CI", &bar_scale()])];
-    for (i, rung) in result.ladder.iter().enumerate() {
-        let (fraction, low, high) = rung.share();
+    let knee = knee(&result.measured_instants);
+    let mut rows = vec![table_row(["branch at", "failed", "95% CI", &render_bar_scale()])];
+    for (i, rung) in result.measured_instants.iter().enumerate() {
+        let (fraction, low, high) = rung.failure_rate();
         let interval = format!("{:.0}..{:.0}%", low * 100.0, high * 100.0);
         let mark = if knee.is_some_and(|(low, _)| low == i) {
             "  <- deciding interval starts"
@@ -52,11 +66,16 @@ fn failure_rates(result: &CauseResult, outcome: &Outcome, paint: Paint) -> Strin
             ""
         };
         let fails = format!("{} of {}", rung.failed, rung.runs);
-        rows.push(row([&instant(rung.at), &fails, &interval, &(bar(fraction, low, high) + mark)]));
+        rows.push(table_row([
+            &format_timestamp(rung.at),
+            &fails,
+            &interval,
+            &(render_rate_bar(fraction, low, high) + mark),
+        ]));
     }
-    text.push_str(&table(rows, 4, None));
-    match knee.map(|(i, j)| (result.ladder[i].at, result.ladder[j].at)) {
-        None => text.push_str(&match result.stopped {
+    text.push_str(&render_table(rows, 4, None));
+    match knee.map(|(i, j)| (result.measured_instants[i].at, result.measured_instants[j].at)) {
+        None => text.push_str(&match result.early_stop {
             Some(stopped) => early_stop_note(stopped, "before it found the deciding interval"),
             None => {
                 "\n  No deciding interval: the failure rate does not rise significantly at any \
@@ -65,12 +84,14 @@ fn failure_rates(result: &CauseResult, outcome: &Outcome, paint: Paint) -> Strin
             }
         }),
         Some((from, to)) => {
-            let a = instant(from);
-            let b = instant(to);
+            let a = format_timestamp(from);
+            let b = format_timestamp(to);
             text.push_str(&format!("\n  Events between {a} and {b} s\n"));
-            text.push_str(&events_between(outcome, from, to, paint));
+            text.push_str(&render_events_between(outcome, from, to, paint));
             text.extend(
-                result.stopped.map(|s| early_stop_note(s, "before it had narrowed this interval")),
+                result
+                    .early_stop
+                    .map(|s| early_stop_note(s, "before it had narrowed this interval")),
             );
         }
     }
@@ -78,25 +99,25 @@ fn failure_rates(result: &CauseResult, outcome: &Outcome, paint: Paint) -> Strin
 }
 
 /// Explains why the search ended early. `consequence` completes the sentence.
-fn early_stop_note(stopped: Stopped, consequence: &str) -> String {
+fn early_stop_note(stopped: EarlyStopReason, consequence: &str) -> String {
     match stopped {
-        Stopped::Interrupted => format!("\n  The search was interrupted {consequence}.\n"),
-        Stopped::OutOfTime(budget) => format!(
+        EarlyStopReason::Interrupted => format!("\n  The search was interrupted {consequence}.\n"),
+        EarlyStopReason::OutOfTime(budget) => format!(
             "\n  The search ran out of time ({}) {consequence}.\n  \
              Run `cause` on this seed with a larger --budget.\n",
-            show(budget)
+            show_duration(budget)
         ),
         other => format!("\n  The search ended ({other:?}) {consequence}.\n"),
     }
 }
 
-fn bar_scale() -> String {
+fn render_bar_scale() -> String {
     format!("0{:>1$}", "100%", BAR_WIDTH + 3)
 }
 
 /// Draws the fraction as a bar of `#`. The confidence interval is `+` inside the bar and `-` beyond
 /// it.
-fn bar(fraction: f64, low: f64, high: f64) -> String {
+fn render_rate_bar(fraction: f64, low: f64, high: f64) -> String {
     let column = |x: f64| ((x * BAR_WIDTH as f64).round() as usize).min(BAR_WIDTH);
     let full = column(fraction);
     let low = column(low);
@@ -111,19 +132,19 @@ fn bar(fraction: f64, low: f64, high: f64) -> String {
 }
 
 /// Renders the last events between `from` and `to`.
-fn events_between(outcome: &Outcome, from: u64, to: u64, paint: Paint) -> String {
+fn render_events_between(outcome: &Outcome, from: u64, to: u64, paint: ColourMode) -> String {
     let events: Vec<_> =
         outcome.trace.iter().filter(|l| l.at >= from && l.at <= to).cloned().collect();
     if events.is_empty() {
         return "    no events were recorded in this interval\n".to_string();
     }
-    let omitted = events.len().saturating_sub(EVENTS_MAX);
+    let omitted = events.len().saturating_sub(LISTED_EVENTS_MAX);
     let omitted_note = if omitted > 0 {
-        format!("    ... {}\n", host::human::counted(omitted, "earlier events"))
+        format!("    ... {}\n", host::human::format_count(omitted, "earlier events"))
     } else {
         String::new()
     };
-    omitted_note + &timeline::render_all(&events[omitted..], paint)
+    omitted_note + &timeline::render_full_trace(&events[omitted..], paint)
 }
 
 #[derive(Serialize)]
@@ -132,13 +153,13 @@ struct CauseJson<'a> {
     seed: u64,
     check: &'a str,
     violated_at_ns: u64,
-    ladder: Vec<RungJson>,
+    ladder: Vec<BranchPointJson>,
     knee: Option<[u64; 2]>,
     complete: bool,
 }
 
 #[derive(Serialize)]
-struct RungJson {
+struct BranchPointJson {
     at_ns: u64,
     failed: u64,
     runs: u64,
@@ -147,10 +168,10 @@ struct RungJson {
 }
 
 /// The result as one line of JSON.
-pub fn json(result: &CauseResult, outcome: &Outcome) -> String {
+pub fn render_json(result: &CauseSearchResult, outcome: &Outcome) -> String {
     let rung = |rung: &Rung| {
-        let (fraction, low, high) = rung.share();
-        RungJson {
+        let (fraction, low, high) = rung.failure_rate();
+        BranchPointJson {
             at_ns: rung.at,
             failed: rung.failed,
             runs: rung.runs,
@@ -158,15 +179,15 @@ pub fn json(result: &CauseResult, outcome: &Outcome) -> String {
             ci: [low, high],
         }
     };
-    let ladder = &result.ladder;
-    kernel::json::line(&CauseJson {
+    let ladder = &result.measured_instants;
+    kernel::json::to_json_line(&CauseJson {
         scenario: &outcome.scenario,
         seed: outcome.seed,
-        check: &result.check,
+        check: &result.violated_check,
         violated_at_ns: result.violated_at,
         ladder: ladder.iter().map(rung).collect(),
         knee: knee(ladder).map(|(i, j)| [ladder[i].at, ladder[j].at]),
-        complete: result.stopped.is_none(),
+        complete: result.early_stop.is_none(),
     })
 }
 
@@ -176,12 +197,12 @@ mod tests {
 
     #[test]
     fn bars_show_fraction_and_interval() {
-        assert_eq!(bar(0.0, 0.0, 0.0), format!("|{}|", " ".repeat(BAR_WIDTH)));
-        assert_eq!(bar(1.0, 1.0, 1.0), format!("|{}|", "#".repeat(BAR_WIDTH)));
+        assert_eq!(render_rate_bar(0.0, 0.0, 0.0), format!("|{}|", " ".repeat(BAR_WIDTH)));
+        assert_eq!(render_rate_bar(1.0, 1.0, 1.0), format!("|{}|", "#".repeat(BAR_WIDTH)));
         assert_eq!(
-            bar(0.5, 0.25, 0.75),
+            render_rate_bar(0.5, 0.25, 0.75),
             format!("|{}{}{}{}|", "#".repeat(10), "+".repeat(10), "-".repeat(10), " ".repeat(10))
         );
-        assert_eq!(bar_scale().len(), BAR_WIDTH + 4);
+        assert_eq!(render_bar_scale().len(), BAR_WIDTH + 4);
     }
 }

@@ -5,16 +5,16 @@ use std::path::Path;
 use programs::Report;
 use serde::Serialize;
 
-use crate::table::table;
+use crate::table::render_table;
 
 /// The findings about the program at `path`, as text.
-pub fn text(path: &Path, report: &Report) -> String {
+pub fn render_text(path: &Path, report: &Report) -> String {
     let shown = path.display();
     let libraries = report.files.len() - 1;
     let mut text = format!(
         "{shown}: {}, {}\n",
-        host::human::counted(report.functions, "imported functions"),
-        host::human::counted(libraries, "libraries")
+        host::human::format_count(report.functions, "imported functions"),
+        host::human::format_count(libraries, "libraries")
     );
     if report.gaps.is_empty() {
         text += "  no unsupported syscalls found\n";
@@ -24,14 +24,14 @@ pub fn text(path: &Path, report: &Report) -> String {
             let by = gap.by.as_ref().map_or("directly".to_string(), |by| format!("via {by}()"));
             vec![gap.call.to_string(), by, gap.file.display().to_string()]
         });
-        text += &table(rows.collect(), 4, None);
+        text += &render_table(rows.collect(), 4, None);
         text += "  programs often never make these calls; a run that makes one does not pass\n";
     }
     text
 }
 
 #[derive(Serialize)]
-struct ProgramJson<'a> {
+struct ProgramCheckJson<'a> {
     program: String,
     functions: usize,
     gaps: Vec<UnsupportedSyscall<'a>>,
@@ -45,13 +45,13 @@ struct UnsupportedSyscall<'a> {
 }
 
 /// The findings about the program at `path`, as one line of JSON.
-pub fn json(path: &Path, report: &Report) -> String {
+pub fn render_json(path: &Path, report: &Report) -> String {
     let gaps = report.gaps.iter().map(|gap| UnsupportedSyscall {
         call: gap.call,
         by: gap.by.as_deref(),
         file: &gap.file,
     });
-    kernel::json::line(&ProgramJson {
+    kernel::json::to_json_line(&ProgramCheckJson {
         program: path.display().to_string(),
         functions: report.functions,
         gaps: gaps.collect(),

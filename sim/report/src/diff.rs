@@ -2,58 +2,62 @@
 //! runs share and how each run continues.
 
 use kernel::diff::DiffResult;
-use kernel::digest::Entry;
+use kernel::digest::DigestEntry;
 use kernel::trace_file::TraceLine;
 use kernel::verify::{DivergencePoint, HostDivergence};
 use serde::Serialize;
 
-use crate::table::{row, table};
-use crate::text::{grouped, instant};
+use crate::table::{render_table, table_row};
+use crate::text::{format_thousands, format_timestamp};
 
 /// The result as text. `a` and `b` name the two runs.
-pub fn text([a, b]: [&str; 2], result: &DiffResult) -> String {
-    let [total_a, total_b] = result.totals.map(grouped);
-    match &result.parting {
+pub fn render_text([a, b]: [&str; 2], result: &DiffResult) -> String {
+    let [total_a, total_b] = result.entry_counts.map(format_thousands);
+    match &result.divergence {
         None => format!("A  {a}\nB  {b}\n  identical: all {total_a} entries match\n"),
         Some(divergence_point) => {
             format!(
                 "A  {a}, {total_a} entries\nB  {b}, {total_b} entries\n{}",
-                divergence(divergence_point)
+                render_divergence(divergence_point)
             )
         }
     }
 }
 
 /// Renders the point at which two runs diverge.
-pub(crate) fn divergence(divergence_point: &DivergencePoint) -> String {
+pub(crate) fn render_divergence(divergence_point: &DivergencePoint) -> String {
     let [a, b] = &divergence_point.first;
     let number = a.as_ref().or(b.as_ref()).map_or(0, |e| e.number);
     let at = [a, b].into_iter().flatten().map(|e| e.at).min().unwrap_or(0);
-    let mut text =
-        format!("  the runs diverge at entry {}, at {} s\n", grouped(number), instant_ns(at));
-    let line = |mark: &str, e: &Entry| row([mark, &instant_ns(e.at), &e.host, &e.text]);
+    let mut text = format!(
+        "  the runs diverge at entry {}, at {} s\n",
+        format_thousands(number),
+        format_instant_ns(at)
+    );
+    let line =
+        |mark: &str, e: &DigestEntry| table_row([mark, &format_instant_ns(e.at), &e.host, &e.text]);
     let mut rows = Vec::new();
     for (mark, entry) in ["A", "B"].iter().zip([a, b]) {
         rows.push(match entry {
             Some(entry) => line(mark, entry),
-            None => row([mark, "", "", "(run has ended)"]),
+            None => table_row([mark, "", "", "(run has ended)"]),
         });
     }
-    text.push_str(&table(rows, 4, None));
+    text.push_str(&render_table(rows, 4, None));
     for host in &divergence_point.hosts {
         let mut rows: Vec<Vec<String>> = host.common.iter().map(|e| line(" ", e)).collect();
         for (mark, side) in ["A", "B"].iter().zip(&host.apart) {
             rows.extend(side.iter().map(|e| line(mark, e)));
         }
-        text.push_str(&format!("\n  {}\n{}", host.host, table(rows, 4, None)));
+        text.push_str(&format!("\n  {}\n{}", host.host, render_table(rows, 4, None)));
     }
     text
 }
 
 /// Formats a time in seconds with nanosecond precision, because runs may differ by less than a
 /// microsecond.
-fn instant_ns(ns: u64) -> String {
-    format!("{} {:03}", instant(ns), ns % 1_000)
+fn format_instant_ns(ns: u64) -> String {
+    format!("{} {:03}", format_timestamp(ns), ns % 1_000)
 }
 
 #[derive(Serialize)]
@@ -62,21 +66,21 @@ struct DiffJson<'a> {
     b: &'a str,
     same: bool,
     first: Option<[Option<TraceLine>; 2]>,
-    hosts: Option<Vec<Host<'a>>>,
+    hosts: Option<Vec<HostDivergenceJson<'a>>>,
 }
 
 #[derive(Serialize)]
-struct Host<'a> {
+struct HostDivergenceJson<'a> {
     host: &'a str,
     common: Vec<TraceLine>,
     a: Vec<TraceLine>,
     b: Vec<TraceLine>,
 }
 
-fn host(divergence_point: &HostDivergence) -> Host<'_> {
-    let lines = |entries: &[Entry]| entries.iter().map(TraceLine::of).collect();
+fn host_divergence_json(divergence_point: &HostDivergence) -> HostDivergenceJson<'_> {
+    let lines = |entries: &[DigestEntry]| entries.iter().map(TraceLine::from_entry).collect();
     let [a, b] = &divergence_point.apart;
-    Host {
+    HostDivergenceJson {
         host: &divergence_point.host,
         common: lines(&divergence_point.common),
         a: lines(a),
@@ -85,14 +89,14 @@ fn host(divergence_point: &HostDivergence) -> Host<'_> {
 }
 
 /// The result as one line of JSON. `a` and `b` name the two runs.
-pub fn json([a, b]: [&str; 2], result: &DiffResult) -> String {
-    let divergence_point = result.parting.as_ref();
-    kernel::json::line(&DiffJson {
+pub fn render_json([a, b]: [&str; 2], result: &DiffResult) -> String {
+    let divergence_point = result.divergence.as_ref();
+    kernel::json::to_json_line(&DiffJson {
         a,
         b,
         same: divergence_point.is_none(),
         first: divergence_point
-            .map(|p| p.first.each_ref().map(|entry| entry.as_ref().map(TraceLine::of))),
-        hosts: divergence_point.map(|p| p.hosts.iter().map(host).collect()),
+            .map(|p| p.first.each_ref().map(|entry| entry.as_ref().map(TraceLine::from_entry))),
+        hosts: divergence_point.map(|p| p.hosts.iter().map(host_divergence_json).collect()),
     })
 }

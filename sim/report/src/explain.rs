@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use host::settings::{Field, containing, nearest};
+use host::settings::{SettingField, candidates_containing, suggest_spelling};
 use host::text::is_toml;
 use kernel::claims::accept::Verdict;
-use kernel::claims::{Provenance, Role};
-use kernel::doc::{Doc, Value};
+use kernel::claims::{ClaimRole, Provenance};
+use kernel::doc::{RawValue, TomlDoc};
 use kernel::error::Error;
 use kernel::event::ClientEvent;
 use kernel::registry::{self, Boot, Registry};
@@ -18,17 +18,17 @@ use kernel::scenario::Scenario;
 use kernel::scenario::keys::tables;
 use kernel::session::Session;
 use kernel::study::Study;
-use kernel::study::column::Per;
+use kernel::study::column::RateUnit;
 
-use crate::glossary::{CATEGORIES, Definition};
-use crate::table::{row, table, truncated, wrapped};
-use crate::terminal::Paint;
+use crate::glossary::{GLOSSARY_CATEGORIES, GlossaryEntry};
+use crate::table::{render_table, table_row, truncate_line, wrap_text};
+use crate::terminal::ColourMode;
 
 /// The maximum number of suggestions for an unknown name.
 const SUGGESTIONS_MAX: usize = 5;
 
 /// The keywords that a fault's `on` accepts (see `Selector`), with their descriptions.
-static SELECTORS: [(&str, &str); 7] = [
+static HOST_SELECTORS: [(&str, &str); 7] = [
     (
         "leader",
         "The host that most recently reported itself as leader, or no host if none does. In a \
@@ -44,26 +44,26 @@ static SELECTORS: [(&str, &str); 7] = [
 ];
 
 /// The labels of the claims in published reports, by category.
-static CLAIM_LABELS: [(&str, &[Definition]); 3] = [
-    ("role of a claim", &Role::WORDS),
+static CLAIM_LABELS: [(&str, &[GlossaryEntry]); 3] = [
+    ("role of a claim", &ClaimRole::KEYWORDS),
     ("verdict of a claim", &Verdict::WORDS),
-    ("provenance of a published value", &Provenance::WORDS),
+    ("provenance of a published value", &Provenance::KEYWORDS),
 ];
 
 /// One meaning of a name.
 #[derive(Clone, Default)]
-struct Entry {
+struct ExplainEntry {
     kind: String,
-    word: &'static str,
-    about: String,
-    fields: Vec<Field>,
+    name: &'static str,
+    description: String,
+    parameters: Vec<SettingField>,
     /// Extra text, printed after the parameters.
     footer: String,
 }
 
 /// Renders every meaning of the name `query`. If the name is unknown, returns an error with
 /// suggestions.
-pub fn text(session: &Session, query: &str) -> Result<String, Error> {
+pub fn render_explanation(session: &Session, query: &str) -> Result<String, Error> {
     // Also accept the `table.key` form that `show` and error messages print.
     let unqualified = match query.rsplit_once('.') {
         Some((table, key)) if !table.ends_with('.') && !is_toml(query) => key,
@@ -73,43 +73,46 @@ pub fn text(session: &Session, query: &str) -> Result<String, Error> {
     let is_upper_case = !is_toml(unqualified) && !unqualified.chars().any(char::is_lowercase);
     let word = if is_upper_case { lower.as_str() } else { unqualified };
     let names = session.library.scenario_names();
-    let paint = Paint::stdout();
-    let all = [registry_entries(session.registry), other_entries(session.registry)].concat();
+    let paint = ColourMode::for_stdout();
+    let all = [registry_entries(session.registry), non_registry_entries(session.registry)].concat();
     let mut rendered: Vec<String> =
-        all.iter().filter(|entry| entry.word == word).map(|entry| entry.render(paint)).collect();
-    rendered.extend(settings(session.registry, word, paint));
+        all.iter().filter(|entry| entry.name == word).map(|entry| entry.render(paint)).collect();
+    rendered.extend(render_settings_named(session.registry, word, paint));
     let mut text = rendered.join("\n");
     if names.iter().any(|n| n == word) || is_toml(word) {
-        text.push_str(&scenario(&*session.scenario(word, &[])?, paint));
+        text.push_str(&explain_scenario(&*session.load_scenario(word, &[])?, paint));
     }
     let studies = session.library.study_names();
     if studies.iter().any(|n| n == word) {
-        text.push_str(&study(&session.library.study(word)?, paint));
+        text.push_str(&explain_study(&session.library.study(word)?, paint));
     }
     let profiles = session.library.profile_names();
     if profiles.iter().any(|n| n == word) {
-        text.push_str(&profile(word, &session.library.profile(word)?, paint));
+        text.push_str(&explain_profile(word, &session.library.profile(word)?, paint));
     }
     if text.is_empty() {
-        let mut all: Vec<&str> = all.iter().map(|entry| entry.word).collect();
+        let mut all: Vec<&str> = all.iter().map(|entry| entry.name).collect();
         let keys = setting_owners(session.registry).into_iter().flat_map(|owner| owner.1);
         all.extend(keys.map(|key| key.name));
         all.extend(names.iter().chain(&studies).chain(&profiles).map(String::as_str));
-        return Err(Error::usage(format!("unknown name `{word}`; {}", suggestions(word, all))));
+        return Err(Error::usage(format!(
+            "unknown name `{word}`; {}",
+            suggest_similar_names(word, all)
+        )));
     }
     Ok(text)
 }
 
 /// Returns a hint for an unknown name, with the most similar known names first.
-fn suggestions(word: &str, mut words: Vec<&str>) -> String {
+fn suggest_similar_names(word: &str, mut words: Vec<&str>) -> String {
     let mut near = Vec::new();
-    while let Some(next) = nearest(word, words.iter().copied())
+    while let Some(next) = suggest_spelling(word, words.iter().copied())
         && near.len() < SUGGESTIONS_MAX
     {
         words.retain(|w| *w != next);
         near.push(format!("`{next}`"));
     }
-    let longer = containing(word, words).into_iter().map(|w| format!("`{w}`"));
+    let longer = candidates_containing(word, words).into_iter().map(|w| format!("`{w}`"));
     near.extend(longer.take(SUGGESTIONS_MAX.saturating_sub(near.len())));
     match near.as_slice() {
         [] => "run `list` to see the available names".to_string(),
@@ -120,7 +123,7 @@ fn suggestions(word: &str, mut words: Vec<&str>) -> String {
 
 /// Returns everything that has settings (nodes, workloads, faults and scenario tables), as labels
 /// with their settings.
-fn setting_owners(registry: &Registry) -> Vec<(String, Vec<Field>)> {
+fn setting_owners(registry: &Registry) -> Vec<(String, Vec<SettingField>)> {
     let nodes = registry.nodes.iter().map(|w| (w.word, &w.fields));
     let nodes = nodes.map(|(word, fields)| (format!("`{word}`"), fields.clone()));
     let workloads = registry.workloads.iter().map(|w| (w.word, &w.fields));
@@ -143,8 +146,8 @@ fn table_label(table: &str) -> String {
 }
 
 /// Renders each setting named `word`. Owners with identical descriptions of it share one entry.
-fn settings(registry: &Registry, word: &str, paint: Paint) -> Vec<String> {
-    let mut found: Vec<(Field, Vec<String>)> = Vec::new();
+fn render_settings_named(registry: &Registry, word: &str, paint: ColourMode) -> Vec<String> {
+    let mut found: Vec<(SettingField, Vec<String>)> = Vec::new();
     for (owner, fields) in setting_owners(registry) {
         for field in fields.into_iter().filter(|f| f.name == word) {
             match found.iter_mut().find(|(known, _)| same_description(known, &field)) {
@@ -153,25 +156,29 @@ fn settings(registry: &Registry, word: &str, paint: Paint) -> Vec<String> {
             }
         }
     }
-    let entry = |(field, labels): &(Field, Vec<String>)| {
+    let entry = |(field, labels): &(SettingField, Vec<String>)| {
         let head = format!("{}   a setting of {}\n", paint.bold(word), labels.join(", "));
-        format!("{head}{}", parameters(std::slice::from_ref(field)))
+        format!("{head}{}", render_parameter_table(std::slice::from_ref(field)))
     };
     found.iter().map(entry).collect()
 }
 
-fn same_description(a: &Field, b: &Field) -> bool {
-    let key = |f: &Field| (f.about, f.kind, f.default, f.allowed);
+fn same_description(a: &SettingField, b: &SettingField) -> bool {
+    let key = |f: &SettingField| (f.about, f.kind, f.default, f.allowed);
     key(a) == key(b)
 }
 
 /// Returns the entries for nodes, injected bugs, workloads, faults, checks and metrics.
-fn registry_entries(registry: &'static Registry) -> Vec<Entry> {
+fn registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
     let mut all = Vec::new();
     for node in &registry.nodes {
         let fields = node.fields.clone();
-        let more = bugs_and_default_checks(node);
-        all.push(Entry { fields, footer: more, ..simple_entry("node", node.word, node.about) });
+        let more = render_bugs_and_checks(node);
+        all.push(ExplainEntry {
+            parameters: fields,
+            footer: more,
+            ..simple_entry("node", node.word, node.about)
+        });
         all.extend(node.plants.iter().map(|(plant, about)| {
             let about = format!(
                 "{about}. A deliberate defect in node `{}`; enable it with --plant.",
@@ -182,7 +189,10 @@ fn registry_entries(registry: &'static Registry) -> Vec<Entry> {
     }
     for workload in &registry.workloads {
         let fields = workload.fields.clone();
-        all.push(Entry { fields, ..simple_entry("workload", workload.word, workload.about) });
+        all.push(ExplainEntry {
+            parameters: fields,
+            ..simple_entry("workload", workload.word, workload.about)
+        });
     }
     for fault in &registry.faults {
         let common = tables()
@@ -190,17 +200,21 @@ fn registry_entries(registry: &'static Registry) -> Vec<Entry> {
             .find(|(name, _)| *name == "fault")
             .expect("scenarios have a `fault` table")
             .1;
-        let common: Vec<Field> = common.into_iter().filter(|f| f.name != "kind").collect();
-        let more = format!("\n  settings of every fault\n{}", parameters(&common));
+        let common: Vec<SettingField> = common.into_iter().filter(|f| f.name != "kind").collect();
+        let more = format!("\n  settings of every fault\n{}", render_parameter_table(&common));
         let fields = fault.fields.clone();
-        all.push(Entry { fields, footer: more, ..simple_entry("fault", fault.word, fault.about) });
+        all.push(ExplainEntry {
+            parameters: fields,
+            footer: more,
+            ..simple_entry("fault", fault.word, fault.about)
+        });
     }
     for check in &registry.checks {
         let kind = format!("check, {}", check.claim.word());
         // A check that requires an argument fails without one, and its error includes an example.
         let why = (check.make)(None).err();
         let more = why.map_or(String::new(), |why| format!("\n  argument: {why}\n"));
-        all.push(Entry { footer: more, ..simple_entry(&kind, check.word, check.about) });
+        all.push(ExplainEntry { footer: more, ..simple_entry(&kind, check.word, check.about) });
     }
     all.extend(registry.measures.iter().map(|(name, meaning)| {
         let usage = "List it under [measure] columns to print it first, or compare it with a value under \
@@ -211,17 +225,17 @@ fn registry_entries(registry: &'static Registry) -> Vec<Entry> {
 }
 
 /// Creates an entry that has only a description.
-fn simple_entry(kind: &str, word: &'static str, about: &str) -> Entry {
+fn simple_entry(kind: &str, name: &'static str, about: &str) -> ExplainEntry {
     let kind = kind.to_string();
-    let about = about.to_string();
-    Entry { kind, word, about, ..Entry::default() }
+    let description = about.to_string();
+    ExplainEntry { kind, name, description, ..ExplainEntry::default() }
 }
 
 /// Returns the entries for events, kinds of CPU work, selectors, glossary terms and scenario
 /// tables.
-fn other_entries(registry: &'static Registry) -> Vec<Entry> {
+fn non_registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
     let mut all = Vec::new();
-    for (emitters, words) in events(registry) {
+    for (emitters, words) in trigger_event_groups(registry) {
         let emitters = emitters.join(", ");
         all.extend(words.into_iter().map(|word| {
             let about = format!(
@@ -239,15 +253,15 @@ fn other_entries(registry: &'static Registry) -> Vec<Entry> {
         );
         simple_entry("kind of work", kind, &about)
     }));
-    all.extend(SELECTORS.iter().map(|(word, about)| {
+    all.extend(HOST_SELECTORS.iter().map(|(word, about)| {
         simple_entry("selector", word, &format!("{about} In a fault, write on = \"{word}\"."))
     }));
-    for (kind, words) in CLAIM_LABELS.iter().chain(CATEGORIES) {
+    for (kind, words) in CLAIM_LABELS.iter().chain(GLOSSARY_CATEGORIES) {
         all.extend(words.iter().map(|(word, about)| simple_entry(kind, word, about)));
     }
-    for (name, fields) in tables().into_iter().filter(|(name, _)| !name.is_empty()) {
-        all.push(Entry {
-            fields,
+    for (name, parameters) in tables().into_iter().filter(|(name, _)| !name.is_empty()) {
+        all.push(ExplainEntry {
+            parameters,
             ..simple_entry("scenario table", name, "The table accepts these keys.")
         });
     }
@@ -255,14 +269,14 @@ fn other_entries(registry: &'static Registry) -> Vec<Entry> {
 }
 
 /// Renders a node's injected bugs and default checks.
-fn bugs_and_default_checks(node: &registry::Definition<Boot>) -> String {
+fn render_bugs_and_checks(node: &registry::Definition<Boot>) -> String {
     let mut text = String::new();
     if !node.plants.is_empty() {
-        let rows = node.plants.iter().map(|(p, about)| row([p, about])).collect();
-        text.push_str(&format!("\n  injected bugs (--plant)\n{}", table(rows, 4, None)));
+        let rows = node.plants.iter().map(|(p, about)| table_row([p, about])).collect();
+        text.push_str(&format!("\n  injected bugs (--plant)\n{}", render_table(rows, 4, None)));
     }
     if !node.promises.is_empty() {
-        let checks = wrapped(&node.promises.join(", "), 4, 100);
+        let checks = wrap_text(&node.promises.join(", "), 4, 100);
         let when = "if a scenario lists no `always` or `eventually` checks";
         text.push_str(&format!("\n  default checks, {when}\n{checks}"));
     }
@@ -271,7 +285,9 @@ fn bugs_and_default_checks(node: &registry::Definition<Boot>) -> String {
 
 /// Returns the events that can trigger a fault, as (emitters, event names). Events with the same
 /// emitters form one group.
-pub(crate) fn events(registry: &'static Registry) -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
+pub(crate) fn trigger_event_groups(
+    registry: &'static Registry,
+) -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
     let mut groups = Vec::<(Vec<&str>, Vec<&str>)>::new();
     let mut seen = BTreeSet::new();
     for word in registry.event_words().into_iter().filter(|word| seen.insert(*word)) {
@@ -288,104 +304,108 @@ pub(crate) fn events(registry: &'static Registry) -> Vec<(Vec<&'static str>, Vec
     groups
 }
 
-impl Entry {
-    fn render(&self, paint: Paint) -> String {
-        let Entry { kind, word, about, fields, footer: more } = self;
-        let mut text = format!("{}   {kind}\n{}", paint.bold(word), wrapped(about, 2, 100));
+impl ExplainEntry {
+    fn render(&self, paint: ColourMode) -> String {
+        let ExplainEntry { kind, name, description, parameters: fields, footer: more } = self;
+        let mut text = format!("{}   {kind}\n{}", paint.bold(name), wrap_text(description, 2, 100));
         if !fields.is_empty() {
-            text.push_str(&format!("\n{}", parameters(fields)));
+            text.push_str(&format!("\n{}", render_parameter_table(fields)));
         }
         text + more
     }
 }
 
-fn parameters(fields: &[Field]) -> String {
-    let mut rows = vec![row(["name", "type", "default", "allowed", "meaning"])];
+fn render_parameter_table(fields: &[SettingField]) -> String {
+    let mut rows = vec![table_row(["name", "type", "default", "allowed", "meaning"])];
     for f in fields {
         let default = if f.default.is_empty() { "-" } else { f.default };
         let allowed = f.allowed.replace('|', " ");
-        let about = wrapped(f.about, 0, 48);
-        rows.push(row([
+        let about = wrap_text(f.about, 0, 48);
+        rows.push(table_row([
             f.name,
             f.kind,
-            &truncated(default, 24),
-            &truncated(&allowed, 24),
+            &truncate_line(default, 24),
+            &truncate_line(&allowed, 24),
             about.trim_end(),
         ]));
     }
-    table(rows, 4, None)
+    render_table(rows, 4, None)
 }
 
-fn scenario(s: &Scenario, paint: Paint) -> String {
+fn explain_scenario(s: &Scenario, paint: ColourMode) -> String {
     let mut text = format!("{}   scenario\n", paint.bold(&s.name));
     text.push_str(&format!("  {}\n\n", s.head.title.0));
-    text.push_str(&wrapped(&s.head.about.0, 2, 100));
+    text.push_str(&wrap_text(&s.head.about.0, 2, 100));
     let checks: Vec<&str> = s.checks.iter().map(|c| c.text.as_str()).collect();
     let mut rows = vec![
         vec![
             "node".to_string(),
-            format!("{}, {}", s.cluster.node.0, host::human::counted(s.cluster.hosts, "hosts")),
+            format!(
+                "{}, {}",
+                s.cluster.node.0,
+                host::human::format_count(s.cluster.hosts, "hosts")
+            ),
         ],
-        row(["profile", &s.head.profile.0]),
-        row(["checks", wrapped(&checks.join(", "), 0, 88).trim_end()]),
+        table_row(["profile", &s.head.profile.0]),
+        table_row(["checks", wrap_text(&checks.join(", "), 0, 88).trim_end()]),
     ];
     if let Some(shows) = &s.shows {
         let symptoms: Vec<&str> = shows.symptoms.iter().map(|x| x.0.as_str()).collect();
-        rows.push(row(["shows", &symptoms.join(", ")]));
-        rows.push(row(["fix", shows.cure.as_deref().unwrap_or("-")]));
+        rows.push(table_row(["shows", &symptoms.join(", ")]));
+        rows.push(table_row(["fix", shows.cure.as_deref().unwrap_or("-")]));
         if shows.tour > 0 {
-            rows.push(row(["tour", &format!("storm {}", shows.tour)]));
+            rows.push(table_row(["tour", &format!("storm {}", shows.tour)]));
         }
     }
     let claims: Vec<String> = s.claims.rows.iter().map(|row| row.name()).collect();
     if !claims.is_empty() {
         let seeds = format!("{} (seeds 0..{})", claims.join(", "), s.claims.seeds);
-        rows.push(row(["claims", wrapped(&seeds, 0, 88).trim_end()]));
+        rows.push(table_row(["claims", wrap_text(&seeds, 0, 88).trim_end()]));
     }
     rows.push(vec![
         "ci".to_string(),
         format!("seeds 0..{} in at most {} s", s.ci.seeds, s.ci.seconds),
     ]);
-    text.push_str(&format!("\n{}", table(rows, 2, None)));
+    text.push_str(&format!("\n{}", render_table(rows, 2, None)));
     text
 }
 
-fn study(s: &Study, paint: Paint) -> String {
+fn explain_study(s: &Study, paint: ColourMode) -> String {
     let mut text = format!("{}   study\n", paint.bold(&s.name));
     text.push_str(&format!("  {}\n\n", s.title));
-    text.push_str(&wrapped(&s.about, 2, 100));
+    text.push_str(&wrap_text(&s.about, 2, 100));
     let cells = s.design.count(&s.params);
     let mut rows = vec![
-        row(["scenario", &s.scenario]),
+        table_row(["scenario", &s.scenario]),
         vec!["cells".to_string(), format!("{cells}, seeds {}..{}", s.seeds.start, s.seeds.end)],
     ];
     for param in &s.params {
         let values = match param.values.as_slice() {
             [] => "set per cell".to_string(),
-            values => wrapped(&values.join(", "), 0, 80).trim_end().to_string(),
+            values => wrap_text(&values.join(", "), 0, 80).trim_end().to_string(),
         };
         rows.push(vec![param.name.clone(), format!("{values}\nsets {}", param.keys.join(", "))]);
     }
     for column in &s.columns {
         let per = match column.per {
             None => "",
-            Some(Per::Hour) => " per hour of load",
-            Some(Per::Second) => " per second of load",
+            Some(RateUnit::Hour) => " per hour of load",
+            Some(RateUnit::Second) => " per second of load",
         };
         rows.push(vec![column.name.clone(), format!("metric {}{per}", column.word)]);
     }
     for bound in &s.constraints {
-        rows.push(row(["constraint", &bound.text]));
+        rows.push(table_row(["constraint", &bound.text]));
     }
-    text.push_str(&format!("\n{}", table(rows, 2, None)));
+    text.push_str(&format!("\n{}", render_table(rows, 2, None)));
     text
 }
 
 /// Renders a hardware profile or a set of measured costs: every constant with its value, meaning
 /// and origin.
-fn profile(name: &str, doc: &Doc, paint: Paint) -> String {
+fn explain_profile(name: &str, doc: &TomlDoc, paint: ColourMode) -> String {
     let one = |key: &str| match doc.get(key).map(|item| (&item.value, &item.place)) {
-        Some((Value::One(text), place)) => (text.clone(), place.clone()),
+        Some((RawValue::One(text), place)) => (text.clone(), place.clone()),
         _ => Default::default(),
     };
     let mut text = format!("{}   profile\n", paint.bold(name));
@@ -393,16 +413,16 @@ fn profile(name: &str, doc: &Doc, paint: Paint) -> String {
     if !measured.is_empty() {
         text.push_str(&format!("  constants that are not listed here come from `{measured}`\n"));
     }
-    let mut rows = vec![row(["constant", "value", "meaning", "origin"])];
+    let mut rows = vec![table_row(["constant", "value", "meaning", "origin"])];
     for path in doc.keys().filter_map(|key| key.strip_suffix(".value")) {
         let (value, _) = one(&format!("{path}.value"));
         let (about, _) = one(&format!("{path}.about"));
         let (origin, _) = one(&format!("{path}.origin"));
-        let cells = [wrapped(&value, 0, 28), wrapped(&about, 0, 44), wrapped(&origin, 0, 44)];
+        let cells = [wrap_text(&value, 0, 28), wrap_text(&about, 0, 44), wrap_text(&origin, 0, 44)];
         let [value, about, origin] = cells.each_ref().map(|c| c.trim_end());
-        rows.push(row([path.trim_start_matches("profile."), value, about, origin]));
+        rows.push(table_row([path.trim_start_matches("profile."), value, about, origin]));
     }
-    text.push_str(&format!("\n{}", table(rows, 2, None)));
+    text.push_str(&format!("\n{}", render_table(rows, 2, None)));
     text
 }
 
@@ -413,13 +433,16 @@ mod tests {
     #[test]
     fn unknown_name_suggests_the_nearest_first() {
         let words = vec!["leases", "crash", "lease_reads", "converged"];
-        assert_eq!(suggestions("lease", words.clone()), "did you mean `leases` or `lease_reads`?");
-        assert_eq!(suggestions("zzzzqq", words), "run `list` to see the available names");
+        assert_eq!(
+            suggest_similar_names("lease", words.clone()),
+            "did you mean `leases` or `lease_reads`?"
+        );
+        assert_eq!(suggest_similar_names("zzzzqq", words), "run `list` to see the available names");
     }
 
     #[test]
     fn every_described_selector_parses() {
-        for (word, _) in SELECTORS {
+        for (word, _) in HOST_SELECTORS {
             assert_eq!(kernel::plan::Selector::parse(word, 3).map(|s| s.show()), Ok(word.into()));
         }
     }

@@ -1,23 +1,23 @@
 //! Definitions of the verdicts, reasons, headings and column names in the output, which `explain`
-//! prints. Reports pass their headings through [`head`] or [`heads`], so a heading without a
+//! prints. Reports pass their headings through [`checked_heading`] or [`checked_headings`], so a heading without a
 //! definition is a compile error.
 //!
 //! Metrics and checks are described where they are declared.
 
 /// A term and its definition.
-pub(crate) type Definition = (&'static str, &'static str);
+pub(crate) type GlossaryEntry = (&'static str, &'static str);
 
 /// The whole glossary, as category names with their terms.
-pub(crate) const CATEGORIES: &[(&str, &[Definition])] = &[
-    ("verdict of a run", VERDICTS),
-    ("failure class", CLASSES),
-    ("reason why a fault had no effect", REASONS),
-    ("status of a saved plan", PLAN_STATUSES),
-    ("heading or column", HEADINGS),
-    ("term", TERMS),
+pub(crate) const GLOSSARY_CATEGORIES: &[(&str, &[GlossaryEntry])] = &[
+    ("verdict of a run", VERDICT_TERMS),
+    ("failure class", FAILURE_CLASS_TERMS),
+    ("reason why a fault had no effect", NO_EFFECT_REASON_TERMS),
+    ("status of a saved plan", PLAN_STATUS_TERMS),
+    ("heading or column", HEADING_TERMS),
+    ("term", GENERAL_TERMS),
 ];
 
-const TERMS: &[Definition] = &[
+const GENERAL_TERMS: &[GlossaryEntry] = &[
     (
         "blackout",
         "The final fault of a run: all hosts lose power at the same time, and clients then read \
@@ -39,7 +39,7 @@ const TERMS: &[Definition] = &[
     ),
 ];
 
-const VERDICTS: &[Definition] = &[
+const VERDICT_TERMS: &[GlossaryEntry] = &[
     ("pass", "All checks held, and at least `min_acks` operations were acknowledged."),
     (
         "fail",
@@ -66,7 +66,7 @@ const VERDICTS: &[Definition] = &[
     ),
 ];
 
-const CLASSES: &[Definition] = &[
+const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
     ("safety", "An invariant (an `always` check) was violated."),
     (
         "liveness",
@@ -86,7 +86,7 @@ const CLASSES: &[Definition] = &[
     ("died", "The worker process died while running the seed, on both attempts."),
 ];
 
-const REASONS: &[Definition] = &[
+const NO_EFFECT_REASON_TERMS: &[GlossaryEntry] = &[
     ("late", "The load phase or the run ended before the fault was due."),
     ("no_event", "The event that triggers the fault did not occur, or did not occur often enough."),
     (
@@ -103,7 +103,7 @@ const REASONS: &[Definition] = &[
     ("unmet", "The fault fired, but there was no activity for it to affect."),
 ];
 
-const PLAN_STATUSES: &[Definition] = &[
+const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
     ("fails", "The plan still fails in the same way: the bug is not fixed. This fails the sweep."),
     (
         "fails_otherwise",
@@ -132,7 +132,7 @@ const PLAN_STATUSES: &[Definition] = &[
 ];
 
 #[rustfmt::skip]
-const HEADINGS: &[Definition] = &[
+const HEADING_TERMS: &[GlossaryEntry] = &[
     // Runs.
     ("symptoms", "The symptoms listed under [shows], each with its measured value and whether it was present."),
     ("plan", "The faults that fired: time, kind, hosts, trigger, duration and parameters."),
@@ -218,10 +218,10 @@ const HEADINGS: &[Definition] = &[
 ];
 
 /// Returns `word`. Panics if it has no definition, which is a compile error in a `const` block.
-pub const fn head(word: &'static str) -> &'static str {
+pub const fn checked_heading(word: &'static str) -> &'static str {
     let mut i = 0;
-    while i < HEADINGS.len() {
-        if bytes_eq(HEADINGS[i].0.as_bytes(), word.as_bytes()) {
+    while i < HEADING_TERMS.len() {
+        if bytes_eq(HEADING_TERMS[i].0.as_bytes(), word.as_bytes()) {
             return word;
         }
         i += 1;
@@ -229,12 +229,12 @@ pub const fn head(word: &'static str) -> &'static str {
     panic!("this heading has no definition; add it to HEADINGS in glossary.rs")
 }
 
-/// Applies [`head`] to each non-empty column name, and returns the names.
-pub const fn heads<const N: usize>(words: [&'static str; N]) -> [&'static str; N] {
+/// Applies [`checked_heading`] to each non-empty column name, and returns the names.
+pub const fn checked_headings<const N: usize>(words: [&'static str; N]) -> [&'static str; N] {
     let mut i = 0;
     while i < N {
         if !words[i].is_empty() {
-            head(words[i]);
+            checked_heading(words[i]);
         }
         i += 1;
     }
@@ -251,20 +251,20 @@ const fn bytes_eq(a: &[u8], b: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kernel::outcome::{Class, Verdict, Why};
+    use kernel::outcome::{FailureClass, NoEffectReason, Verdict};
 
     use super::*;
-    use kernel::saved_plans::Status;
+    use kernel::saved_plans::PlanReplayStatus;
 
     #[test]
     fn verdicts_classes_and_reasons_are_explained() {
         let assert_terms =
-            |definitions: &[Definition], words: &mut dyn Iterator<Item = &'static str>| {
+            |definitions: &[GlossaryEntry], words: &mut dyn Iterator<Item = &'static str>| {
                 assert!(definitions.iter().map(|word| word.0).eq(words));
             };
-        assert_terms(VERDICTS, &mut Verdict::ALL.iter().map(|one| one.word()));
-        assert_terms(CLASSES, &mut Class::ALL.iter().map(|one| one.word()));
-        assert_terms(REASONS, &mut Why::ALL.iter().map(|one| one.word()));
-        assert_terms(PLAN_STATUSES, &mut Status::ALL.iter().map(|one| one.word()));
+        assert_terms(VERDICT_TERMS, &mut Verdict::ALL.iter().map(|one| one.word()));
+        assert_terms(FAILURE_CLASS_TERMS, &mut FailureClass::ALL.iter().map(|one| one.word()));
+        assert_terms(NO_EFFECT_REASON_TERMS, &mut NoEffectReason::ALL.iter().map(|one| one.word()));
+        assert_terms(PLAN_STATUS_TERMS, &mut PlanReplayStatus::ALL.iter().map(|one| one.word()));
     }
 }

@@ -5,5 +5,5 @@ mod details;
 mod json;
 mod table;
 
-pub use json::json;
-pub use table::HistoryTable;
+pub use json::render_json;
+pub use table::HistoryVerdictTable;

@@ -10,8 +10,8 @@ mod markup;
 mod page;
 
 pub(crate) use chart::with_chart_assets;
-pub use chart::{heat_map, scatter_plot};
+pub use chart::{render_heat_map, render_scatter_plot};
 pub use markup::{Html, preformatted};
-pub(crate) use markup::{command, number, table, text};
-pub use page::Tone;
+pub(crate) use markup::{copyable_command, escaped_text, sortable_number, sortable_table};
+pub use page::VerdictSeverity;
 pub(crate) use page::{HtmlPage, embedded_json};

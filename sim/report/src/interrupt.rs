@@ -1,7 +1,7 @@
 //! Handles Ctrl-C, SIGTERM and SIGHUP in a sweep: no new seed starts, finished results are printed,
 //! and the program exits with 130 within two seconds. Usually the running seeds finish in time and
 //! the sweep prints its own summary. Otherwise the signal handler runs a fallback that prints it.
-//! [`Interrupt::claim_output`] ensures that only one of them does.
+//! [`InterruptHandler::claim_output`] ensures that only one of them does.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,30 +10,30 @@ use std::time::Duration;
 
 use kernel::outcome::exit;
 
-use crate::terminal::err;
+use crate::terminal::print_stderr;
 use kernel::error::Error;
-use kernel::parallel::locked;
+use kernel::parallel::lock_ignoring_poison;
 
 /// How long running seeds get to finish after a signal.
-const GRACE_PERIOD: Duration = Duration::from_millis(1_400);
+const SIGNAL_GRACE_PERIOD: Duration = Duration::from_millis(1_400);
 /// How long the fallback may run before the process exits anyway, for example because its output is
 /// blocked.
 const FALLBACK_TIMEOUT: Duration = Duration::from_millis(400);
 
-type Fallback = Box<dyn FnOnce() + Send>;
+type FinalOutputFallback = Box<dyn FnOnce() + Send>;
 
 /// A shared stop flag that signals set, and the fallback that prints the final output.
 #[derive(Clone, Default)]
-pub struct Interrupt {
-    stop: Arc<AtomicBool>,
+pub struct InterruptHandler {
+    stop_flag: Arc<AtomicBool>,
     output_claimed: Arc<AtomicBool>,
-    fallback: Arc<Mutex<Option<Fallback>>>,
+    fallback: Arc<Mutex<Option<FinalOutputFallback>>>,
 }
 
-impl Interrupt {
+impl InterruptHandler {
     /// Installs the signal handler for the rest of the process.
-    pub fn listen() -> Result<Interrupt, Error> {
-        let interrupt = Interrupt::default();
+    pub fn install() -> Result<InterruptHandler, Error> {
+        let interrupt = InterruptHandler::default();
         let handler_copy = interrupt.clone();
         let failure = |e: ctrlc::Error| {
             Error::new(exit::IO, format!("cannot install the signal handler: {e}"))
@@ -43,9 +43,9 @@ impl Interrupt {
     }
 
     fn on_signal(&self) {
-        self.stop.store(true, Ordering::SeqCst);
-        thread::sleep(GRACE_PERIOD);
-        let fallback = locked(&self.fallback).take();
+        self.stop_flag.store(true, Ordering::SeqCst);
+        thread::sleep(SIGNAL_GRACE_PERIOD);
+        let fallback = lock_ignoring_poison(&self.fallback).take();
         if self.claim_output()
             && let Some(fallback) = fallback
         {
@@ -56,25 +56,25 @@ impl Interrupt {
     }
 
     /// The stop flag. A signal sets it; a sweep may also set it, to start no more seeds.
-    pub fn stop(&self) -> &AtomicBool {
-        &self.stop
+    pub fn stop_flag(&self) -> &AtomicBool {
+        &self.stop_flag
     }
 
-    /// Whether [`Interrupt::stop`] is set.
+    /// Whether [`InterruptHandler::stop_flag`] is set.
     pub fn is_stopped(&self) -> bool {
-        self.stop.load(Ordering::SeqCst)
+        self.stop_flag.load(Ordering::SeqCst)
     }
 
     /// Sets the function that prints the final output if the caller does not finish within the
     /// grace period. The function must exit the process.
     pub fn set_fallback(&self, fallback: impl FnOnce() + Send + 'static) {
-        *locked(&self.fallback) = Some(Box::new(fallback));
+        *lock_ignoring_poison(&self.fallback) = Some(Box::new(fallback));
     }
 
     /// Sets a fallback that only prints `text` to stderr, for use before there are any results.
     pub fn set_fallback_message(&self, text: &'static str) {
         self.set_fallback(move || {
-            err(text);
+            print_stderr(text);
             std::process::exit(exit::INTERRUPTED);
         });
     }
@@ -82,8 +82,8 @@ impl Interrupt {
     /// Returns whether the stop flag is set, and if so claims the final output. If the fallback has
     /// already claimed it, blocks until the fallback exits the process. The caller must hold no
     /// locks, because the fallback may need them.
-    pub fn claim_if_stopped(&self) -> bool {
-        let is_stopped = self.stop.load(Ordering::SeqCst);
+    pub fn claim_output_if_stopped(&self) -> bool {
+        let is_stopped = self.stop_flag.load(Ordering::SeqCst);
         if is_stopped && !self.claim_output() {
             loop {
                 thread::park();

@@ -10,20 +10,20 @@ use host::unit::{parse_duration, parse_size};
 
 use crate::chart::scatter::ScatterPlot;
 use crate::html;
-use crate::html::{Html, HtmlPage, Tone};
-use crate::table::{table, wrapped};
-use crate::terminal::{Paint, err};
+use crate::html::{Html, HtmlPage, VerdictSeverity};
+use crate::table::{render_table, wrap_text};
+use crate::terminal::{ColourMode, print_stderr};
 use kernel::error::Error;
 use kernel::files::write_atomically;
 
 /// The width at which paragraphs wrap, in characters.
-const WIDTH: usize = 110;
+const WRAP_WIDTH: usize = 110;
 
 /// A table cell with this text is highlighted in HTML.
-pub const MISSED: &str = "MISSED";
+pub const MISSED_CELL_TEXT: &str = "MISSED";
 
 /// One element of a section.
-pub enum Part {
+pub enum SectionPart {
     /// A paragraph.
     Text(String),
     /// A table: its rows, starting with the header, and the index of the first right-aligned
@@ -39,26 +39,26 @@ pub enum Part {
     Legend(String),
 }
 
-impl Part {
+impl SectionPart {
     /// Converts this part to one that appears only in HTML.
-    pub fn html_only(self) -> Part {
-        Part::HtmlOnly(to_html(&self))
+    pub fn into_html_only(self) -> SectionPart {
+        SectionPart::HtmlOnly(part_to_html(&self))
     }
 }
 
 /// A report that can be rendered as terminal text or as HTML.
-pub struct Layout {
+pub struct ReportDocument {
     title: String,
     /// A short verdict, shown beside the title.
-    pub verdict: Option<(Tone, String)>,
+    pub verdict: Option<(VerdictSeverity, String)>,
     intro_lines: Vec<String>,
-    sections: Vec<(&'static str, Vec<Part>)>,
+    sections: Vec<(&'static str, Vec<SectionPart>)>,
 }
 
-impl Layout {
+impl ReportDocument {
     /// Creates an empty report with a title.
-    pub fn new(title: &str) -> Layout {
-        Layout {
+    pub fn new(title: &str) -> ReportDocument {
+        ReportDocument {
             title: title.to_string(),
             verdict: None,
             intro_lines: Vec::new(),
@@ -67,84 +67,99 @@ impl Layout {
     }
 
     /// Appends an introductory line below the title.
-    pub fn intro(&mut self, line: &str) {
+    pub fn add_intro(&mut self, line: &str) {
         self.intro_lines.push(line.to_string());
     }
 
     /// Appends a section, unless `parts` is empty.
-    pub fn section(&mut self, heading: &'static str, parts: impl IntoIterator<Item = Part>) {
-        let parts: Vec<Part> = parts.into_iter().collect();
+    pub fn add_section(
+        &mut self,
+        heading: &'static str,
+        parts: impl IntoIterator<Item = SectionPart>,
+    ) {
+        let parts: Vec<SectionPart> = parts.into_iter().collect();
         if !parts.is_empty() {
             self.sections.push((heading, parts));
         }
     }
 
     /// Renders the report for the terminal.
-    pub fn text(&self, paint: Paint) -> String {
+    pub fn render_text(&self, paint: ColourMode) -> String {
         let mut text = paint.bold(&self.title);
         text += &match &self.verdict {
-            Some((Tone::Good, word)) => format!("   {}\n", paint.good(word)),
+            Some((VerdictSeverity::Good, word)) => format!("   {}\n", paint.good(word)),
             Some((_, word)) => format!("   {}\n", paint.warn(word)),
             None => "\n".to_string(),
         };
-        text.extend(self.intro_lines.iter().map(|line| wrapped(line, 2, WIDTH)));
+        text.extend(self.intro_lines.iter().map(|line| wrap_text(line, 2, WRAP_WIDTH)));
         for (heading, parts) in &self.sections {
-            if parts.iter().all(|part| matches!(part, Part::HtmlOnly(_))) {
+            if parts.iter().all(|part| matches!(part, SectionPart::HtmlOnly(_))) {
                 continue;
             }
             text += &format!("\n  {}\n", paint.bold(heading));
             text.extend(parts.iter().map(|part| match part {
-                Part::Text(paragraph) | Part::Legend(paragraph) => wrapped(paragraph, 4, WIDTH),
-                Part::Table(rows, first_numeric) => table(rows.clone(), 4, Some(*first_numeric)),
-                Part::Code(lines) => lines.lines().map(|line| format!("      {line}\n")).collect(),
-                Part::Scatter(plane) => {
-                    plane.text().lines().map(|line| format!("  {line}\n")).collect()
+                SectionPart::Text(paragraph) | SectionPart::Legend(paragraph) => {
+                    wrap_text(paragraph, 4, WRAP_WIDTH)
                 }
-                Part::HtmlOnly(_) => String::new(),
+                SectionPart::Table(rows, first_numeric) => {
+                    render_table(rows.clone(), 4, Some(*first_numeric))
+                }
+                SectionPart::Code(lines) => {
+                    lines.lines().map(|line| format!("      {line}\n")).collect()
+                }
+                SectionPart::Scatter(plane) => {
+                    plane.render_text().lines().map(|line| format!("  {line}\n")).collect()
+                }
+                SectionPart::HtmlOnly(_) => String::new(),
             }));
         }
         text
     }
 
     /// Writes the report to `path` as HTML.
-    pub fn write(&self, path: &Path) -> Result<(), Error> {
+    pub fn write_html(&self, path: &Path) -> Result<(), Error> {
         let mut page = html::with_chart_assets(HtmlPage::new(&self.title));
         if let Some((tone, word)) = &self.verdict {
-            page = page.badge(*tone, word);
+            page = page.with_badge(*tone, word);
         }
         for line in &self.intro_lines {
-            page = page.intro(Html::element("span", "soft", [html::text(line)]));
+            page = page.with_intro(Html::element("span", "soft", [html::escaped_text(line)]));
         }
         for (heading, parts) in &self.sections {
-            page = page.section(heading, parts.iter().map(to_html).collect());
+            page = page.with_section(heading, parts.iter().map(part_to_html).collect());
         }
         write_atomically(path, &page.render())?;
-        err(&format!("report written to {}\n", path.display()));
+        print_stderr(&format!("report written to {}\n", path.display()));
         Ok(())
     }
 }
 
-fn to_html(part: &Part) -> Html {
+fn part_to_html(part: &SectionPart) -> Html {
     match part {
-        Part::Text(paragraph) => Html::element("p", "", [html::text(paragraph)]),
-        Part::Table(rows, _) => {
-            let cell = |text: &String| match sort_key(text) {
-                Some(number) => html::number(number, text),
-                None if text == MISSED => Html::element("b", "bad", [html::text(text)]),
-                None => html::text(text),
+        SectionPart::Text(paragraph) => Html::element("p", "", [html::escaped_text(paragraph)]),
+        SectionPart::Table(rows, _) => {
+            let cell = |text: &String| match cell_sort_key(text) {
+                Some(number) => html::sortable_number(number, text),
+                None if text == MISSED_CELL_TEXT => {
+                    Html::element("b", "bad", [html::escaped_text(text)])
+                }
+                None => html::escaped_text(text),
             };
-            html::table(&rows[0], rows[1..].iter().map(|row| row.iter().map(cell).collect()))
+            html::sortable_table(
+                &rows[0],
+                rows[1..].iter().map(|row| row.iter().map(cell).collect()),
+            )
         }
-        Part::Code(lines) => html::command(lines),
-        Part::Scatter(plane) => html::scatter_plot(plane),
-        Part::HtmlOnly(html) => html.clone(),
-        Part::Legend(_) => Html::default(),
+        SectionPart::Code(lines) => html::copyable_command(lines),
+        SectionPart::Scatter(plane) => html::render_scatter_plot(plane),
+        SectionPart::HtmlOnly(html) => html.clone(),
+        SectionPart::Legend(_) => Html::default(),
     }
 }
 
 /// Returns the sort key of a cell: its leading number, duration or size. `1s..2s` thus sorts after
 /// `300ms..600ms`.
-fn sort_key(cell: &str) -> Option<f64> {
+fn cell_sort_key(cell: &str) -> Option<f64> {
     let first = cell.split("..").next()?.split(['[', '(', '%']).next()?.trim_matches([' ', '~']);
     let time = || parse_duration(first).ok().map(|time| time.as_secs_f64());
     let size = || parse_size(first).ok().map(|size| size.0 as f64);
@@ -160,6 +175,6 @@ mod tests {
         let cells = ["300ms..600ms", "1s..2s", "76.5 [40.5, 117]", "10KB", "+12 %", "~3", "inf"];
         let expected =
             [Some(0.3), Some(1.0), Some(76.5), Some(10_000.0), Some(12.0), Some(3.0), None];
-        assert_eq!(cells.map(sort_key), expected);
+        assert_eq!(cells.map(cell_sort_key), expected);
     }
 }

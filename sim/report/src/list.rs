@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use kernel::session::Session;
 use serde::Serialize;
 
-use crate::explain::events;
-use crate::table::{table, truncated, wrapped};
-use crate::terminal::Paint;
+use crate::explain::trigger_event_groups;
+use crate::table::{render_table, truncate_line, wrap_text};
+use crate::terminal::ColourMode;
 
 /// A heading, and names with their descriptions.
-type Section = (&'static str, Vec<(String, String)>);
+type ListSection = (&'static str, Vec<(String, String)>);
 
-fn sections(session: &Session) -> [Section; 9] {
+fn list_sections(session: &Session) -> [ListSection; 9] {
     let library = &session.library;
     let registry = session.registry;
     let titled = |names: Vec<String>, title: &dyn Fn(&str) -> Option<String>| {
@@ -28,9 +28,9 @@ fn sections(session: &Session) -> [Section; 9] {
     let plants = registry.nodes.iter().flat_map(|n| n.plants).copied();
     let mut plants = plants.filter(|(word, _)| seen.insert(*word));
     [
-        ("scenarios", titled(library.scenario_names(), &|name| library.title(name))),
+        ("scenarios", titled(library.scenario_names(), &|name| library.scenario_title(name))),
         ("studies", titled(library.study_names(), &|name| library.study_title(name))),
-        ("reports", titled(library.document_names(), &|name| library.document_title(name))),
+        ("reports", titled(library.report_names(), &|name| library.report_title(name))),
         ("nodes", to_owned(&mut registry.nodes.iter().map(|w| (w.word, w.about)))),
         ("workloads", to_owned(&mut registry.workloads.iter().map(|w| (w.word, w.about)))),
         ("faults", to_owned(&mut registry.faults.iter().map(|w| (w.word, w.about)))),
@@ -42,11 +42,11 @@ fn sections(session: &Session) -> [Section; 9] {
 
 #[derive(Serialize)]
 struct ListJson<'a> {
-    scenarios: Vec<Titled<'a>>,
-    studies: Vec<Titled<'a>>,
-    reports: Vec<Titled<'a>>,
+    scenarios: Vec<TitledNameJson<'a>>,
+    studies: Vec<TitledNameJson<'a>>,
+    reports: Vec<TitledNameJson<'a>>,
     /// The same reports as `reports`, named by number.
-    documents: Vec<Titled<'a>>,
+    documents: Vec<TitledNameJson<'a>>,
     nodes: Vec<&'a str>,
     workloads: Vec<&'a str>,
     faults: Vec<&'a str>,
@@ -58,55 +58,57 @@ struct ListJson<'a> {
 }
 
 #[derive(Serialize)]
-struct Titled<'a> {
+struct TitledNameJson<'a> {
     name: &'a str,
     title: &'a str,
 }
 
-fn titled((_, entries): &Section) -> Vec<Titled<'_>> {
-    entries.iter().map(|(name, title)| Titled { name, title }).collect()
+fn titled_names((_, entries): &ListSection) -> Vec<TitledNameJson<'_>> {
+    entries.iter().map(|(name, title)| TitledNameJson { name, title }).collect()
 }
 
-fn names((_, entries): &Section) -> Vec<&str> {
+fn entry_names((_, entries): &ListSection) -> Vec<&str> {
     entries.iter().map(|(name, _)| name.as_str()).collect()
 }
 
 /// The list as one line of JSON.
-pub fn json(session: &Session) -> String {
+pub fn render_json(session: &Session) -> String {
     let registry = session.registry;
     let [scenarios, studies, reports, nodes, workloads, faults, checks, plants, measures] =
-        &sections(session);
-    let documents =
-        reports.1.iter().map(|(name, title)| Titled { name: registry.report(name).1, title });
+        &list_sections(session);
+    let documents = reports
+        .1
+        .iter()
+        .map(|(name, title)| TitledNameJson { name: registry.report(name).1, title });
     let mut by_emitter: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (emitters, words) in events(registry) {
+    for (emitters, words) in trigger_event_groups(registry) {
         for emitter in emitters {
             by_emitter.entry(emitter).or_default().extend(&words);
         }
     }
-    kernel::json::line(&ListJson {
-        scenarios: titled(scenarios),
-        studies: titled(studies),
-        reports: titled(reports),
+    kernel::json::to_json_line(&ListJson {
+        scenarios: titled_names(scenarios),
+        studies: titled_names(studies),
+        reports: titled_names(reports),
         documents: documents.collect(),
-        nodes: names(nodes),
-        workloads: names(workloads),
-        faults: names(faults),
-        checks: names(checks),
-        plants: names(plants),
-        measures: names(measures),
+        nodes: entry_names(nodes),
+        workloads: entry_names(workloads),
+        faults: entry_names(faults),
+        checks: entry_names(checks),
+        plants: entry_names(plants),
+        measures: entry_names(measures),
         events: by_emitter,
     })
 }
 
 /// The list as text.
-pub fn text(session: &Session) -> String {
+pub fn render_text(session: &Session) -> String {
     let registry = session.registry;
-    let paint = Paint::stdout();
+    let paint = ColourMode::for_stdout();
     let needs_argument =
         |word: &str| registry.check(word).is_some_and(|check| (check.make)(None).is_err());
     let mut text = String::new();
-    for (heading, entries) in &sections(session) {
+    for (heading, entries) in &list_sections(session) {
         text.push_str(&format!("{}\n", paint.bold(heading)));
         if entries.is_empty() {
             text.push_str("  none\n\n");
@@ -114,16 +116,16 @@ pub fn text(session: &Session) -> String {
         }
         let rows = entries.iter().map(|(word, about)| {
             let more = if *heading == "checks" && needs_argument(word) { "(..)" } else { "" };
-            vec![format!("{word}{more}"), truncated(about, 68)]
+            vec![format!("{word}{more}"), truncate_line(about, 68)]
         });
-        text.push_str(&format!("{}\n", table(rows.collect(), 2, None)));
+        text.push_str(&format!("{}\n", render_table(rows.collect(), 2, None)));
     }
     text.push_str(&format!("{}\n", paint.bold("events that can trigger a fault")));
-    for (emitters, registry) in events(registry) {
+    for (emitters, registry) in trigger_event_groups(registry) {
         text.push_str(&format!(
             "  {}\n{}",
             emitters.join(", "),
-            wrapped(&registry.join(", "), 4, 100)
+            wrap_text(&registry.join(", "), 4, 100)
         ));
     }
     text.push_str(&format!("\nRun `{} explain NAME` for details.\n", registry.program()));

@@ -15,29 +15,29 @@ use tracing_subscriber::registry::LookupSpan;
 use kernel::error::Error;
 
 /// Starts logging for the rest of the process.
-pub fn start(filter: &str) -> Result<(), Error> {
+pub fn init_logging(filter: &str) -> Result<(), Error> {
     let filter = EnvFilter::try_new(filter).map_err(|e| {
         Error::usage(format!("invalid filter in --log {filter}: {e}; try `--log debug`"))
     })?;
     tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        .event_format(VirtualTimeFormat)
+        .event_format(VirtualTimeLogFormat)
         .init();
     Ok(())
 }
 
-struct VirtualTimeFormat;
+struct VirtualTimeLogFormat;
 
 #[derive(Default)]
-struct Fields {
+struct LogEventFields {
     at_ns: Option<u64>,
     host: String,
     source: String,
-    rest: String,
+    message_and_fields: String,
 }
 
-impl Visit for Fields {
+impl Visit for LogEventFields {
     fn record_u64(&mut self, field: &Field, value: u64) {
         match field.name() {
             "at_ns" => self.at_ns = Some(value),
@@ -55,13 +55,13 @@ impl Visit for Fields {
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let _ = match field.name() {
-            "message" => write!(self.rest, " {value:?}"),
-            name => write!(self.rest, " {name}={value:?}"),
+            "message" => write!(self.message_and_fields, " {value:?}"),
+            name => write!(self.message_and_fields, " {name}={value:?}"),
         };
     }
 }
 
-impl<S, N> FormatEvent<S, N> for VirtualTimeFormat
+impl<S, N> FormatEvent<S, N> for VirtualTimeLogFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -72,10 +72,10 @@ where
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let mut fields = Fields::default();
+        let mut fields = LogEventFields::default();
         event.record(&mut fields);
-        let at = fields.at_ns.map_or(String::new(), host::unit::millis);
-        let Fields { host, source, rest, .. } = fields;
+        let at = fields.at_ns.map_or(String::new(), host::unit::show_millis);
+        let LogEventFields { host, source, message_and_fields: rest, .. } = fields;
         let level = event.metadata().level();
         writeln!(writer, "{at:>13} {host:<4} {level:>5} {source:<7}{rest}")
     }

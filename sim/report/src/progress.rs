@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use crate::terminal::{err, err_raw};
-use crate::text::{grouped, seconds};
+use crate::terminal::{print_stderr, print_stderr_raw};
+use crate::text::{format_seconds, format_thousands};
 
 /// Whether a progress line is currently on the terminal.
-static IS_VISIBLE: AtomicBool = AtomicBool::new(false);
+static IS_PROGRESS_VISIBLE: AtomicBool = AtomicBool::new(false);
 
 /// Work that finishes within this time shows no progress.
-const INITIAL_DELAY: Duration = Duration::from_secs(1);
+const FIRST_UPDATE_DELAY: Duration = Duration::from_secs(1);
 /// The interval between progress updates after the initial delay.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -25,7 +25,7 @@ pub fn with_periodic_updates<T>(mut update: impl FnMut() + Send, work: impl FnOn
         let (_working, finished) = channel::<()>();
         // If the thread cannot be spawned, the work runs without progress updates.
         let _ = std::thread::Builder::new().spawn_scoped(scope, move || {
-            let mut wait = INITIAL_DELAY;
+            let mut wait = FIRST_UPDATE_DELAY;
             while finished.recv_timeout(wait) == Err(RecvTimeoutError::Timeout) {
                 update();
                 wait = UPDATE_INTERVAL;
@@ -36,30 +36,30 @@ pub fn with_periodic_updates<T>(mut update: impl FnMut() + Send, work: impl FnOn
 }
 
 /// A rate-limited progress line on stderr.
-pub struct Progress {
-    name: String,
+pub struct ProgressLine {
+    label: String,
     /// The plural name of the counted items, such as "seeds".
-    noun: &'static str,
+    item_noun: &'static str,
     total: u64,
-    started: Instant,
+    started_at: Instant,
     last_drawn: Instant,
     min_interval: Duration,
     is_terminal: bool,
 }
 
-impl Progress {
+impl ProgressLine {
     /// Creates a progress line for `total` seeds.
-    pub fn new(name: &str, total: u64) -> Progress {
+    pub fn new(name: &str, total: u64) -> ProgressLine {
         let terminal = io::stderr().is_terminal();
         let now = Instant::now();
         let pause = Duration::from_millis(if terminal { 100 } else { 5_000 });
-        let name = name.to_string();
-        let noun = "seeds";
-        Progress {
-            name,
-            noun,
+        let label = name.to_string();
+        let item_noun = "seeds";
+        ProgressLine {
+            label,
+            item_noun,
             total,
-            started: now,
+            started_at: now,
             last_drawn: now,
             min_interval: pause,
             is_terminal: terminal,
@@ -67,85 +67,93 @@ impl Progress {
     }
 
     /// Creates a progress line for `total` runs of a study.
-    pub fn runs(name: &str, total: u64) -> Progress {
-        Progress { noun: "runs", ..Progress::new(name, total) }
+    pub fn for_study_runs(name: &str, total: u64) -> ProgressLine {
+        ProgressLine { item_noun: "runs", ..ProgressLine::new(name, total) }
     }
 
     /// Creates a progress line for a few slow items. A terminal shows every update; other outputs
     /// get one every 30 s at most.
-    pub fn of(name: &str, total: u64, noun: &'static str) -> Progress {
-        let mut progress = Progress::new(name, total);
-        progress.noun = noun;
+    pub fn for_slow_items(name: &str, total: u64, noun: &'static str) -> ProgressLine {
+        let mut progress = ProgressLine::new(name, total);
+        progress.item_noun = noun;
         progress.min_interval =
             if progress.is_terminal { Duration::ZERO } else { Duration::from_secs(30) };
         progress
     }
 
     /// Sets the plural name of the counted items.
-    pub fn counting(mut self, noun: &'static str) -> Progress {
-        self.noun = noun;
+    pub fn with_item_noun(mut self, noun: &'static str) -> ProgressLine {
+        self.item_noun = noun;
         self
     }
 
     /// Replaces the name at the start of the line.
-    pub fn rename(&mut self, name: String) {
-        self.name = name;
+    pub fn set_label(&mut self, name: String) {
+        self.label = name;
     }
 
     /// Reports that `done` items have finished, of which `failed` have failed.
     pub fn tick(&mut self, done: u64, failed: u64) {
-        self.draw(|p| line(&p.name, done, (p.total, p.noun), failed, p.started.elapsed()));
+        self.draw(|p| {
+            format_count_progress(
+                &p.label,
+                done,
+                (p.total, p.item_noun),
+                failed,
+                p.started_at.elapsed(),
+            )
+        });
     }
 
     /// Reports the virtual time that a run has reached. The total must be the latest virtual time
     /// at which the load can end.
     pub fn tick_virtual_time(&mut self, at_ns: u64) {
-        self.draw(|p| run_line(&p.name, at_ns, p.total, p.started.elapsed()));
+        self.draw(|p| format_run_progress(&p.label, at_ns, p.total, p.started_at.elapsed()));
     }
 
     /// Reports the elapsed wall-clock time. The total must be the expected number of seconds; it is
     /// omitted once exceeded.
     pub fn tick_elapsed(&mut self) {
-        self.draw(|p| match p.started.elapsed().as_secs() {
-            elapsed if elapsed > p.total => format!("{}  {elapsed} s elapsed", p.name),
-            elapsed => format!("{}  {elapsed} of {} s", p.name, p.total),
+        self.draw(|p| match p.started_at.elapsed().as_secs() {
+            elapsed if elapsed > p.total => format!("{}  {elapsed} s elapsed", p.label),
+            elapsed => format!("{}  {elapsed} of {} s", p.label, p.total),
         });
     }
 
-    fn draw(&mut self, line: impl FnOnce(&Progress) -> String) {
+    fn draw(&mut self, line: impl FnOnce(&ProgressLine) -> String) {
         if self.last_drawn.elapsed() < self.min_interval {
             return;
         }
         self.last_drawn = Instant::now();
         let line = line(self);
         if self.is_terminal {
-            err_raw(&format!("\r\x1b[2K{line}"));
-            IS_VISIBLE.store(true, Ordering::SeqCst);
+            print_stderr_raw(&format!("\r\x1b[2K{line}"));
+            IS_PROGRESS_VISIBLE.store(true, Ordering::SeqCst);
         } else {
-            err_raw(&format!("{line}\n"));
+            print_stderr_raw(&format!("{line}\n"));
         }
     }
 
     /// Removes the progress line, so that other output can be printed.
     pub fn clear(&mut self) {
-        clear();
+        clear_progress_line();
     }
 }
 
 /// Removes the progress line from the terminal, if there is one.
-pub fn clear() {
-    if IS_VISIBLE.swap(false, Ordering::SeqCst) {
-        err_raw("\r\x1b[2K");
+pub fn clear_progress_line() {
+    if IS_PROGRESS_VISIBLE.swap(false, Ordering::SeqCst) {
+        print_stderr_raw("\r\x1b[2K");
     }
 }
 
 /// Writes a diagnostic to stderr, after removing any progress line.
-pub fn note(text: &str) {
-    clear();
-    err(text);
+pub fn print_diagnostic(text: &str) {
+    clear_progress_line();
+    print_stderr(text);
 }
 
-fn line(
+fn format_count_progress(
     name: &str,
     done: u64,
     (total, noun): (u64, &str),
@@ -157,20 +165,23 @@ fn line(
     let left = if done == 0 { "?".to_string() } else { format!("{left:.0} s") };
     format!(
         "{name}  {} of {} {noun}  {rate:.1}/s  {left} left  {failed} failed",
-        grouped(done),
-        grouped(total)
+        format_thousands(done),
+        format_thousands(total)
     )
 }
 
-fn run_line(name: &str, at_ns: u64, end_ns: u64, elapsed: Duration) -> String {
-    let at = seconds(at_ns);
+fn format_run_progress(name: &str, at_ns: u64, end_ns: u64, elapsed: Duration) -> String {
+    let at = format_seconds(at_ns);
     let elapsed_s = elapsed.as_secs();
     if at_ns >= end_ns {
         return format!(
             "{name}  virtual time {at}, settling and running checks  {elapsed_s} s elapsed"
         );
     }
-    format!("{name}  virtual time {at}, load ends by {}  {elapsed_s} s elapsed", seconds(end_ns))
+    format!(
+        "{name}  virtual time {at}, load ends by {}  {elapsed_s} s elapsed",
+        format_seconds(end_ns)
+    )
 }
 
 #[cfg(test)]
@@ -179,7 +190,7 @@ mod tests {
 
     #[test]
     fn run_line_shows_virtual_time_and_phase() {
-        let at = |ns| run_line("swarm", ns, 9_000_000_000, Duration::from_secs(7));
+        let at = |ns| format_run_progress("swarm", ns, 9_000_000_000, Duration::from_secs(7));
         assert_eq!(
             at(1_500_000_000),
             "swarm  virtual time 1.500 s, load ends by 9.000 s  7 s elapsed"
@@ -204,8 +215,11 @@ mod tests {
 
     #[test]
     fn line_shows_count_rate_and_remaining_time() {
-        let text = line("swarm", 500, (2_000, "seeds"), 1, Duration::from_secs(10));
+        let text =
+            format_count_progress("swarm", 500, (2_000, "seeds"), 1, Duration::from_secs(10));
         assert_eq!(text, "swarm  500 of 2,000 seeds  50.0/s  30 s left  1 failed");
-        assert!(line("swarm", 0, (9, "runs"), 0, Duration::ZERO).contains("? left"));
+        assert!(
+            format_count_progress("swarm", 0, (9, "runs"), 0, Duration::ZERO).contains("? left")
+        );
     }
 }

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use host::text::quoted;
+use host::text::shell_quote;
 use kernel::error::Error;
-use kernel::outcome::{Class, Outcome};
-use kernel::plan::{Fired, LatencyMode, When};
+use kernel::outcome::{FailureClass, Outcome};
+use kernel::plan::{FiredFault, LatencyMode, When};
 use kernel::replay::SavedPlan;
-use kernel::shrink::{ShrinkResult, Size};
+use kernel::shrink::{FailingRunSize, ShrinkResult};
 use serde::Serialize;
 
-use crate::run::text::{fault_cells, verdict_label};
-use crate::table::{table, wrapped};
-use crate::text::{grouped, seconds};
+use crate::run::text::{fault_table_cells, verdict_label};
+use crate::table::{render_table, wrap_text};
+use crate::text::{format_seconds, format_thousands};
 
 /// The error for a seed that does not fail.
-pub fn no_failure(outcome: &Outcome) -> Error {
+pub fn no_failure_error(outcome: &Outcome) -> Error {
     let seed = outcome.seed;
     let verdict = verdict_label(outcome.verdict);
     let scenario = &outcome.scenario;
@@ -27,46 +27,48 @@ pub fn no_failure(outcome: &Outcome) -> Error {
 }
 
 /// Renders the table's header, and the row of the original failing run.
-pub fn header(result: &ShrinkResult, elapsed: Duration) -> String {
+pub fn render_table_header(result: &ShrinkResult, elapsed: Duration) -> String {
     let header = format!(
         "\n  {:<18}{:>8}{:>12}{:>14}{:>8}{:>11}\n",
         "", "faults", "operations", "virtual time", "runs", "elapsed"
     );
-    header + &row("original", result.original, result.runs, elapsed)
+    header + &format_step_row("original", result.original_size, result.runs, elapsed)
 }
 
 /// The row of the latest step.
-pub fn last_step(result: &ShrinkResult, elapsed: Duration) -> String {
+pub fn render_last_step(result: &ShrinkResult, elapsed: Duration) -> String {
     let step = result.steps.last();
-    step.map_or_else(String::new, |step| row(step.name, step.size, step.runs, elapsed))
+    step.map_or_else(String::new, |step| {
+        format_step_row(step.name, step.size_after, step.runs_so_far, elapsed)
+    })
 }
 
-fn row(step: &str, size: Size, runs: u64, elapsed: Duration) -> String {
+fn format_step_row(step: &str, size: FailingRunSize, runs: u64, elapsed: Duration) -> String {
     // The name of the step is also a value in JSON.
     let step = if step == "calm weather" { "no latency jitter" } else { step };
-    let Size { faults, ops, .. } = size;
-    let time = seconds(size.virtual_ns);
-    let runs = grouped(runs);
+    let FailingRunSize { faults, ops, .. } = size;
+    let time = format_seconds(size.virtual_ns);
+    let runs = format_thousands(runs);
     let elapsed = elapsed.as_secs_f64();
     format!("  {step:<18}{faults:>8}{ops:>12}{time:>14}{runs:>8}{elapsed:>9.1} s\n")
 }
 
 /// The command that replays the saved plan. `scenario` is the name or path that the user gave.
 pub fn replay_command(program: &str, scenario: &str, saved: &SavedPlan) -> String {
-    format!("{program} run {}{}", quoted(scenario), saved.changes.shell_arguments())
+    format!("{program} run {}{}", shell_quote(scenario), saved.replay_options.to_shell_arguments())
 }
 
 /// The smallest plan, its client operations, and the `command` that replays it.
-pub fn summary(result: &ShrinkResult, command: &str) -> String {
-    let plan = &result.best.case.plan;
+pub fn render_smallest_plan(result: &ShrinkResult, command: &str) -> String {
+    let plan = &result.smallest_case.case.plan;
     let mut text = String::from("\n");
-    if result.cut_short {
+    if result.stopped_early {
         text.push_str(
             "  the search reached its limit; raise --budget or --runs to search further\n\n",
         );
     }
     let count = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
-    let (faults, ops) = result.best.size();
+    let (faults, ops) = result.smallest_case.size();
     let faults = count(faults, "fault");
     let ops = count(ops, "operation");
     let jitter = match plan.sky {
@@ -75,26 +77,27 @@ pub fn summary(result: &ShrinkResult, command: &str) -> String {
     };
     text.push_str(&format!("  smallest   {faults}, {ops}{jitter}\n"));
     let boot = host::unit::nanos(result.scenario.head.boot);
-    let rows: Vec<Vec<String>> = plan.exact.iter().map(|line| cells(line, boot)).collect();
+    let rows: Vec<Vec<String>> =
+        plan.exact.iter().map(|line| shrunk_fault_cells(line, boot)).collect();
     if !rows.is_empty() {
-        text.push_str(&table(rows, 4, None));
+        text.push_str(&render_table(rows, 4, None));
     }
     let mut clients: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-    for (client, op) in &result.best.asked {
+    for (client, op) in &result.smallest_case.asked {
         clients.entry(*client).or_default().push(op.to_string());
     }
     let clients: Vec<String> = clients
         .iter()
         .map(|(client, ops)| format!("client c{}: operation IDs {}", client + 1, ops.join(", ")))
         .collect();
-    text.push_str(&wrapped(&clients.join("; "), 4, 100));
+    text.push_str(&wrap_text(&clients.join("; "), 4, 100));
     text.push_str(&format!("\n  rerun      {command}\n"));
     text
 }
 
 /// Returns the table cells of one fault of the plan.
-fn cells(fault: &Fired, boot: u64) -> Vec<String> {
-    let mut cells = fault_cells(fault);
+fn shrunk_fault_cells(fault: &FiredFault, boot: u64) -> Vec<String> {
+    let mut cells = fault_table_cells(fault);
     if fault.trigger.is_empty() {
         cells[3] = When::At(fault.at.saturating_sub(boot)).show();
     }
@@ -110,10 +113,10 @@ struct ShrinkJson<'a> {
     scenario: &'a str,
     seed: u64,
     check: &'a str,
-    class: Class,
-    original: Original,
-    smallest: Smallest<'a>,
-    steps: Vec<Step>,
+    class: FailureClass,
+    original: OriginalRunJson,
+    smallest: SmallestRunJson<'a>,
+    steps: Vec<ShrinkStepJson>,
     runs: u64,
     seconds: f64,
     cut_short: bool,
@@ -122,14 +125,14 @@ struct ShrinkJson<'a> {
 }
 
 #[derive(Serialize)]
-struct Original {
+struct OriginalRunJson {
     faults: usize,
     ops: usize,
     virtual_ns: u64,
 }
 
 #[derive(Serialize)]
-struct Smallest<'a> {
+struct SmallestRunJson<'a> {
     faults: usize,
     ops: usize,
     virtual_ns: u64,
@@ -138,7 +141,7 @@ struct Smallest<'a> {
 }
 
 #[derive(Serialize)]
-struct Step {
+struct ShrinkStepJson {
     step: &'static str,
     faults: usize,
     ops: usize,
@@ -146,20 +149,25 @@ struct Step {
 }
 
 /// The result as one line of JSON.
-pub fn json(result: &ShrinkResult, saved: &SavedPlan, command: &str, elapsed: Duration) -> String {
-    let Size { faults, ops, virtual_ns, .. } = result.original;
-    let original = Original { faults, ops, virtual_ns };
-    let best = &result.best;
-    let Size { faults, ops, virtual_ns, .. } = Size::of(best);
+pub fn render_json(
+    result: &ShrinkResult,
+    saved: &SavedPlan,
+    command: &str,
+    elapsed: Duration,
+) -> String {
+    let FailingRunSize { faults, ops, virtual_ns, .. } = result.original_size;
+    let original = OriginalRunJson { faults, ops, virtual_ns };
+    let best = &result.smallest_case;
+    let FailingRunSize { faults, ops, virtual_ns, .. } = FailingRunSize::of(best);
     let smallest =
-        Smallest { faults, ops, virtual_ns, weave: best.case.weave, digest: &best.digest };
-    let steps = result.steps.iter().map(|step| Step {
+        SmallestRunJson { faults, ops, virtual_ns, weave: best.case.weave, digest: &best.digest };
+    let steps = result.steps.iter().map(|step| ShrinkStepJson {
         step: step.name,
-        faults: step.size.faults,
-        ops: step.size.ops,
-        runs: step.runs,
+        faults: step.size_after.faults,
+        ops: step.size_after.ops,
+        runs: step.runs_so_far,
     });
-    kernel::json::line(&ShrinkJson {
+    kernel::json::to_json_line(&ShrinkJson {
         scenario: &result.scenario.name,
         seed: result.seed,
         check: &result.failure.check,
@@ -169,7 +177,7 @@ pub fn json(result: &ShrinkResult, saved: &SavedPlan, command: &str, elapsed: Du
         steps: steps.collect(),
         runs: result.runs,
         seconds: elapsed.as_secs_f64(),
-        cut_short: result.cut_short,
+        cut_short: result.stopped_early,
         plan: &saved.path,
         again: command,
     })

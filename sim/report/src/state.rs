@@ -2,17 +2,17 @@
 //! they wait for, durable and dirty bytes per file, connections and memory. It then lists the
 //! latest value of each field in the events that the node emitted.
 
-use kernel::world::{HostSnapshot, Snapshot};
+use kernel::world::{HostSnapshot, WorldSnapshot};
 use serde::Serialize;
 
-use crate::table::{row, table};
-use crate::text::{grouped, instant};
+use crate::table::{render_table, table_row};
+use crate::text::{format_thousands, format_timestamp};
 
 /// The state as text.
-pub fn text(scenario: &str, seed: u64, sight: &Snapshot) -> String {
+pub fn render_text(scenario: &str, seed: u64, sight: &WorldSnapshot) -> String {
     let mut text = format!(
         "{scenario}   seed {seed}   at {} s, in phase {}\n",
-        instant(sight.at),
+        format_timestamp(sight.at),
         sight.phase
     );
     for host in &sight.hosts {
@@ -22,8 +22,8 @@ pub fn text(scenario: &str, seed: u64, sight: &Snapshot) -> String {
         let rows = sight
             .links
             .iter()
-            .map(|(from, to, problem)| row([&format!("{from} -> {to}"), problem]));
-        text.push_str(&format!("\nlinks\n{}", table(rows.collect(), 4, None)));
+            .map(|(from, to, problem)| table_row([&format!("{from} -> {to}"), problem]));
+        text.push_str(&format!("\nlinks\n{}", render_table(rows.collect(), 4, None)));
     }
     text
 }
@@ -36,54 +36,66 @@ fn render_host(host: &HostSnapshot) -> String {
         host.name,
         host.state,
         host.boots,
-        host::unit::millis(off.unsigned_abs())
+        host::unit::show_millis(off.unsigned_abs())
     );
     let mut part = |name: &str, rows: Vec<Vec<String>>, right: Option<usize>| {
         if rows.len() > usize::from(right.is_some()) {
-            text.push_str(&format!("  {name}\n{}", table(rows, 4, right)));
+            text.push_str(&format!("  {name}\n{}", render_table(rows, 4, right)));
         }
     };
     let tasks = host.tasks.iter().map(|(thread, task, what, n)| {
         let many = if *n > 1 { format!("x{n}") } else { String::new() };
         let waits =
             if what.is_empty() { "runnable, or waiting for another task" } else { "waits for " };
-        row([thread, task, &many, &format!("{waits}{what}")])
+        table_row([thread, task, &many, &format!("{waits}{what}")])
     });
     part("tasks (thread, task)", tasks.collect(), None);
-    let mut files = vec![row(["", "bytes", "durable", "dirty"])];
+    let mut files = vec![table_row(["", "bytes", "durable", "dirty"])];
     files.extend(host.files.iter().map(|(path, len, durable, dirty)| {
-        row([path, &grouped(*len), &grouped(*durable), &grouped(*dirty)])
+        table_row([
+            path,
+            &format_thousands(*len),
+            &format_thousands(*durable),
+            &format_thousands(*dirty),
+        ])
     }));
     part("files", files, Some(1));
-    let mut connections = vec![row(["", "open", "bytes in flight", "messages waiting"])];
+    let mut connections = vec![table_row(["", "open", "bytes in flight", "messages waiting"])];
     connections.extend(host.connections.iter().map(|(peer, open, bytes, frames)| {
-        row([peer, &grouped(*open), &grouped(*bytes), &grouped(*frames)])
+        table_row([
+            peer,
+            &format_thousands(*open),
+            &format_thousands(*bytes),
+            &format_thousands(*frames),
+        ])
     }));
     part("connections", connections, Some(1));
-    part("memory", memory(host), Some(1));
-    let latest = fields(host)
+    part("memory", memory_table_rows(host), Some(1));
+    let latest = latest_event_fields(host)
         .into_iter()
-        .map(|f| row([&f.source, &f.name, &f.value, &instant(f.at), &f.event]));
+        .map(|f| table_row([&f.source, &f.name, &f.value, &format_timestamp(f.at), &f.event]));
     part("latest event fields (source, field, value, time, event)", latest.collect(), None);
     text
 }
 
 /// Returns the rows of a host's memory table: the node's reservations, and the totals of its
 /// process. Client hosts have no reservations.
-fn memory(host: &HostSnapshot) -> Vec<Vec<String>> {
+fn memory_table_rows(host: &HostSnapshot) -> Vec<Vec<String>> {
     let (live, garbage, max) = host.memory;
-    let mut rows = vec![row(["", "bytes", "reservations"])];
+    let mut rows = vec![table_row(["", "bytes", "reservations"])];
     let claims = host.claims.iter();
-    rows.extend(claims.map(|(what, bytes, count)| row([what, &grouped(*bytes), &grouped(*count)])));
+    rows.extend(claims.map(|(what, bytes, count)| {
+        table_row([what, &format_thousands(*bytes), &format_thousands(*count)])
+    }));
     let totals = [("live", live), ("garbage", garbage), ("peak", max)];
     let held = totals.into_iter().filter(|_| max > 0);
-    rows.extend(held.map(|(what, bytes)| row([what, &grouped(bytes), ""])));
+    rows.extend(held.map(|(what, bytes)| table_row([what, &format_thousands(bytes), ""])));
     rows
 }
 
 /// The latest value of one field of a node's events.
 #[derive(Serialize)]
-struct EventField {
+struct LatestEventField {
     source: String,
     #[serde(rename = "field")]
     name: String,
@@ -95,14 +107,19 @@ struct EventField {
 
 /// Returns the latest value of each field, across all events of a source. An event without fields
 /// is listed under its own name.
-fn fields(host: &HostSnapshot) -> Vec<EventField> {
-    let mut out: Vec<EventField> = Vec::new();
+fn latest_event_fields(host: &HostSnapshot) -> Vec<LatestEventField> {
+    let mut out: Vec<LatestEventField> = Vec::new();
     let mut by_time: Vec<_> = host.said.iter().collect();
     by_time.sort_by_key(|(source, word, at, _)| (source.clone(), *at, word.clone()));
     for (source, word, at, text) in by_time {
-        for (name, value) in parse_fields(text, word) {
-            let field =
-                EventField { source: source.clone(), name, value, at: *at, event: word.clone() };
+        for (name, value) in parse_debug_fields(text, word) {
+            let field = LatestEventField {
+                source: source.clone(),
+                name,
+                value,
+                at: *at,
+                event: word.clone(),
+            };
             match out.iter_mut().find(|s| s.source == field.source && s.name == field.name) {
                 Some(known) => *known = field,
                 None => out.push(field),
@@ -114,7 +131,7 @@ fn fields(host: &HostSnapshot) -> Vec<EventField> {
 }
 
 /// Parses an event's `Debug` output, such as `Name { a: 1, b: [2, 3] }`, into (field, value) pairs.
-fn parse_fields(text: &str, word: &str) -> Vec<(String, String)> {
+fn parse_debug_fields(text: &str, word: &str) -> Vec<(String, String)> {
     let inner = text.split_once(" { ").and_then(|(_, rest)| rest.strip_suffix(" }"));
     let Some(inner) = inner else { return vec![(word.to_string(), "seen".to_string())] };
     let mut out = Vec::new();
@@ -143,31 +160,31 @@ fn parse_fields(text: &str, word: &str) -> Vec<(String, String)> {
 }
 
 #[derive(Serialize)]
-struct StateJson<'a> {
+struct SnapshotJson<'a> {
     scenario: &'a str,
     seed: u64,
     at_ns: u64,
     phase: &'a str,
-    hosts: Vec<Host<'a>>,
-    links: Vec<Link<'a>>,
+    hosts: Vec<HostJson<'a>>,
+    links: Vec<LinkJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct Host<'a> {
+struct HostJson<'a> {
     host: &'a str,
     boots: u32,
     state: &'a str,
     mono_ns: u64,
     wall_off_ns: i64,
-    tasks: Vec<Task<'a>>,
-    files: Vec<File<'a>>,
-    connections: Vec<Connection<'a>>,
-    memory: Memory<'a>,
-    said: Vec<EventField>,
+    tasks: Vec<TaskJson<'a>>,
+    files: Vec<FileJson<'a>>,
+    connections: Vec<ConnectionJson<'a>>,
+    memory: HostMemoryJson<'a>,
+    said: Vec<LatestEventField>,
 }
 
 #[derive(Serialize)]
-struct Task<'a> {
+struct TaskJson<'a> {
     thread: &'a str,
     task: &'a str,
     waits_for: &'a str,
@@ -175,7 +192,7 @@ struct Task<'a> {
 }
 
 #[derive(Serialize)]
-struct File<'a> {
+struct FileJson<'a> {
     path: &'a str,
     bytes: u64,
     durable_bytes: u64,
@@ -183,7 +200,7 @@ struct File<'a> {
 }
 
 #[derive(Serialize)]
-struct Connection<'a> {
+struct ConnectionJson<'a> {
     peer: &'a str,
     open: u64,
     bytes_out: u64,
@@ -191,65 +208,65 @@ struct Connection<'a> {
 }
 
 #[derive(Serialize)]
-struct Memory<'a> {
+struct HostMemoryJson<'a> {
     live_bytes: u64,
     garbage_bytes: u64,
     held_max_bytes: u64,
-    claims: Vec<MemoryClaim<'a>>,
+    claims: Vec<MemoryReservationJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct MemoryClaim<'a> {
+struct MemoryReservationJson<'a> {
     what: &'a str,
     bytes: u64,
     count: u64,
 }
 
 #[derive(Serialize)]
-struct Link<'a> {
+struct LinkJson<'a> {
     from: &'a str,
     to: &'a str,
     wrong: &'a str,
 }
 
 /// The state as one line of JSON.
-pub fn json(scenario: &str, seed: u64, sight: &Snapshot) -> String {
-    kernel::json::line(&StateJson {
+pub fn render_json(scenario: &str, seed: u64, sight: &WorldSnapshot) -> String {
+    kernel::json::to_json_line(&SnapshotJson {
         scenario,
         seed,
         at_ns: sight.at,
         phase: &sight.phase,
         hosts: sight.hosts.iter().map(host_json).collect(),
-        links: sight.links.iter().map(|(from, to, wrong)| Link { from, to, wrong }).collect(),
+        links: sight.links.iter().map(|(from, to, wrong)| LinkJson { from, to, wrong }).collect(),
     })
 }
 
-fn host_json(host: &HostSnapshot) -> Host<'_> {
-    let tasks = host.tasks.iter().map(|(thread, task, waits_for, count)| Task {
+fn host_json(host: &HostSnapshot) -> HostJson<'_> {
+    let tasks = host.tasks.iter().map(|(thread, task, waits_for, count)| TaskJson {
         thread,
         task,
         waits_for,
         count: *count,
     });
-    let files = host.files.iter().map(|(path, bytes, durable, dirty)| File {
+    let files = host.files.iter().map(|(path, bytes, durable, dirty)| FileJson {
         path,
         bytes: *bytes,
         durable_bytes: *durable,
         dirty_bytes: *dirty,
     });
-    let connections = host.connections.iter().map(|(peer, open, bytes, frames)| Connection {
+    let connections = host.connections.iter().map(|(peer, open, bytes, frames)| ConnectionJson {
         peer,
         open: *open,
         bytes_out: *bytes,
         frames_waiting: *frames,
     });
-    let claims = host.claims.iter().map(|(what, bytes, count)| MemoryClaim {
+    let claims = host.claims.iter().map(|(what, bytes, count)| MemoryReservationJson {
         what,
         bytes: *bytes,
         count: *count,
     });
     let (live_bytes, garbage_bytes, held_max_bytes) = host.memory;
-    Host {
+    HostJson {
         host: &host.name,
         boots: host.boots,
         state: host.state,
@@ -258,8 +275,13 @@ fn host_json(host: &HostSnapshot) -> Host<'_> {
         tasks: tasks.collect(),
         files: files.collect(),
         connections: connections.collect(),
-        memory: Memory { live_bytes, garbage_bytes, held_max_bytes, claims: claims.collect() },
-        said: fields(host),
+        memory: HostMemoryJson {
+            live_bytes,
+            garbage_bytes,
+            held_max_bytes,
+            claims: claims.collect(),
+        },
+        said: latest_event_fields(host),
     }
 }
 
@@ -269,9 +291,13 @@ mod tests {
 
     #[test]
     fn event_fields_are_parsed() {
-        let pairs = parse_fields("Leader { term: 2, voters: [1, 2], text: \"a, b\" }", "leader");
+        let pairs =
+            parse_debug_fields("Leader { term: 2, voters: [1, 2], text: \"a, b\" }", "leader");
         let text: Vec<String> = pairs.iter().map(|(n, v)| format!("{n}={v}")).collect();
         assert_eq!(text, ["term=2", "voters=[1, 2]", "text=\"a, b\""]);
-        assert_eq!(parse_fields("StopAsked", "stop_asked"), [("stop_asked".into(), "seen".into())]);
+        assert_eq!(
+            parse_debug_fields("StopAsked", "stop_asked"),
+            [("stop_asked".into(), "seen".into())]
+        );
     }
 }

@@ -10,7 +10,7 @@ mod json;
 mod progress;
 mod text;
 
-pub use charts::map_file;
+pub use charts::heat_map_file_name;
 pub use conclusions::StudyReport;
-pub use progress::progress;
-pub use text::interval;
+pub use progress::progress_callback;
+pub use text::format_mean_with_interval;

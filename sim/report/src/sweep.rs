@@ -12,7 +12,7 @@ mod saved_plans;
 mod suite;
 mod summary;
 
-pub use findings::{Files, Findings};
-pub use html::SweepPage;
+pub use findings::{CiFiles, CiReporter};
+pub use html::SweepHtmlReport;
 pub use json::summary_json;
-pub use summary::Summary;
+pub use summary::SweepSummary;

@@ -7,7 +7,7 @@ use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Padding, Style};
 
 /// Renders rows as an indented table. Columns from index `right` onwards are right-aligned.
-pub fn table(rows: Vec<Vec<String>>, indent: usize, right: Option<usize>) -> String {
+pub fn render_table(rows: Vec<Vec<String>>, indent: usize, right: Option<usize>) -> String {
     let mut builder = Builder::default();
     for row in rows {
         builder.push_record(row);
@@ -29,13 +29,13 @@ pub fn with_row_notes(table: &str, below: impl IntoIterator<Item = String>) -> S
 }
 
 /// One row of text cells.
-pub fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
+pub fn table_row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.iter().map(|c| (*c).to_string()).collect()
 }
 
 /// Collapses whitespace, and truncates the text to `max_chars` characters, ending in `..` if it was
 /// longer.
-pub fn truncated(text: &str, max_chars: usize) -> String {
+pub fn truncate_line(text: &str, max_chars: usize) -> String {
     let flat = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if flat.chars().count() <= max_chars {
         return flat;
@@ -45,7 +45,7 @@ pub fn truncated(text: &str, max_chars: usize) -> String {
 }
 
 /// Wraps text into indented lines of at most `width` characters.
-pub fn wrapped(text: &str, indent: usize, width: usize) -> String {
+pub fn wrap_text(text: &str, indent: usize, width: usize) -> String {
     let pad = " ".repeat(indent);
     let mut out = String::new();
     let mut line = String::new();
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
-        let text = table(vec![row(["a", "1"]), row(["bbb", "22"])], 2, Some(1));
+        let text = render_table(vec![table_row(["a", "1"]), table_row(["bbb", "22"])], 2, Some(1));
         assert_eq!(text, "  a     1\n  bbb  22\n");
         let below = ["", "    why\n"].map(str::to_string);
         assert_eq!(with_row_notes(&text, below), "  a     1\n  bbb  22\n    why\n");
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn long_text_is_wrapped_or_truncated() {
-        assert_eq!(wrapped("one two three", 1, 9), " one two\n three\n");
-        assert_eq!(truncated("a  long\n text", 8), "a long..");
+        assert_eq!(wrap_text("one two three", 1, 9), " one two\n three\n");
+        assert_eq!(truncate_line("a  long\n text", 8), "a long..");
     }
 }

@@ -11,16 +11,16 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use kernel::outcome::exit;
 
 /// Writes results to stdout.
-pub fn out(text: &str) {
+pub fn print_stdout(text: &str) {
     let mut stdout = io::stdout().lock();
     let written = stdout
-        .write_all(escape_controls(text, Paint::stdout()).as_bytes())
+        .write_all(escape_controls(text, ColourMode::for_stdout()).as_bytes())
         .and_then(|()| stdout.flush());
     match written {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(exit::OK),
         Err(error) => {
-            err(&format!("error: cannot write to stdout: {error}\n"));
+            print_stderr(&format!("error: cannot write to stdout: {error}\n"));
             std::process::exit(exit::IO);
         }
     }
@@ -28,25 +28,26 @@ pub fn out(text: &str) {
 
 /// Writes errors and progress to stderr. Write errors are ignored, because there is nowhere to
 /// report them.
-pub fn err(text: &str) {
-    err_raw(&escape_controls(text, Paint::Off));
+pub fn print_stderr(text: &str) {
+    print_stderr_raw(&escape_controls(text, ColourMode::Off));
 }
 
 /// Writes to stderr without escaping, for the program's own terminal controls and workflow
 /// commands.
-pub(crate) fn err_raw(text: &str) {
+pub(crate) fn print_stderr_raw(text: &str) {
     let mut stderr = io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush());
 }
 
-/// The escape sequences of [`Paint`].
-const COLOURS: [&str; 6] = ["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[33m", "\x1b[1;31m"];
+/// The escape sequences of [`ColourMode`].
+const COLOUR_ESCAPES: [&str; 6] =
+    ["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[33m", "\x1b[1;31m"];
 
 /// Escapes text so that neither a terminal nor a CI runner interprets it. Control characters become
-/// escapes such as `\u001b`, except for newlines, tabs and the colours of [`Paint`]. So does the
+/// escapes such as `\u001b`, except for newlines, tabs and the colours of [`ColourMode`]. So does the
 /// first character of a workflow command: `::` at the start of a line, or `##[` and `##vso[`
 /// anywhere. Inside a JSON string, these escapes decode to the original text.
-fn escape_controls(text: &str, paint: Paint) -> Cow<'_, str> {
+fn escape_controls(text: &str, paint: ColourMode) -> Cow<'_, str> {
     let mut escaped = String::new();
     let mut copied = 0;
     let mut is_line_start = true;
@@ -54,7 +55,10 @@ fn escape_controls(text: &str, paint: Paint) -> Cow<'_, str> {
         let rest = &text[at..];
         let is_active = match c {
             '\n' | '\t' => false,
-            '\x1b' => paint == Paint::Off || !COLOURS.iter().any(|colour| rest.starts_with(colour)),
+            '\x1b' => {
+                paint == ColourMode::Off
+                    || !COLOUR_ESCAPES.iter().any(|colour| rest.starts_with(colour))
+            }
             ':' => is_line_start && rest.starts_with("::"),
             '#' => rest.starts_with("##[") || rest.starts_with("##vso["),
             _ => c.is_control(),
@@ -70,50 +74,50 @@ fn escape_controls(text: &str, paint: Paint) -> Cow<'_, str> {
 
 /// Whether output is coloured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Paint {
+pub enum ColourMode {
     /// Plain text.
     Off,
     /// ANSI colours.
     On,
 }
 
-impl Paint {
+impl ColourMode {
     /// Returns `On` if stdout is a terminal and `NO_COLOR` is unset or empty.
-    pub fn stdout() -> Paint {
+    pub fn for_stdout() -> ColourMode {
         let no_color = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
-        if !no_color && io::stdout().is_terminal() { Paint::On } else { Paint::Off }
+        if !no_color && io::stdout().is_terminal() { ColourMode::On } else { ColourMode::Off }
     }
 
-    fn code(self, code: &str, text: &str) -> String {
+    fn wrap_in_ansi(self, code: &str, text: &str) -> String {
         match self {
-            Paint::Off => text.to_string(),
-            Paint::On => format!("\x1b[{code}m{text}\x1b[0m"),
+            ColourMode::Off => text.to_string(),
+            ColourMode::On => format!("\x1b[{code}m{text}\x1b[0m"),
         }
     }
 
     /// Colours text green, for a success.
     pub fn good(self, text: &str) -> String {
-        self.code("32", text)
+        self.wrap_in_ansi("32", text)
     }
 
     /// Colours text bold red, for a failure.
     pub fn bad(self, text: &str) -> String {
-        self.code("1;31", text)
+        self.wrap_in_ansi("1;31", text)
     }
 
     /// Colours text yellow, for a warning.
     pub fn warn(self, text: &str) -> String {
-        self.code("33", text)
+        self.wrap_in_ansi("33", text)
     }
 
     /// Dims text, for legends and hints.
     pub fn dim(self, text: &str) -> String {
-        self.code("2", text)
+        self.wrap_in_ansi("2", text)
     }
 
     /// Makes text bold, for headings.
     pub fn bold(self, text: &str) -> String {
-        self.code("1", text)
+        self.wrap_in_ansi("1", text)
     }
 }
 
@@ -126,13 +130,13 @@ mod tests {
         let text = "a\x1b[2J\r\x07\u{9b}\n  ::error::x ##[error] std::io\n";
         let escaped =
             "a\\u001b[2J\\u000d\\u0007\\u009b\n  \\u003a:error::x \\u0023#[error] std::io\n";
-        assert_eq!(escape_controls(text, Paint::On), escaped);
-        let coloured = Paint::On.bad("FAIL");
-        assert_eq!(escape_controls(&coloured, Paint::On), coloured);
-        assert!(!escape_controls(&coloured, Paint::Off).contains('\x1b'));
+        assert_eq!(escape_controls(text, ColourMode::On), escaped);
+        let coloured = ColourMode::On.bad("FAIL");
+        assert_eq!(escape_controls(&coloured, ColourMode::On), coloured);
+        assert!(!escape_controls(&coloured, ColourMode::Off).contains('\x1b'));
         let json = serde_json::json!(text);
         let read: serde_json::Value =
-            serde_json::from_str(&escape_controls(&json.to_string(), Paint::Off)).unwrap();
+            serde_json::from_str(&escape_controls(&json.to_string(), ColourMode::Off)).unwrap();
         assert_eq!(read, json);
     }
 }

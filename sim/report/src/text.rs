@@ -1,7 +1,7 @@
 //! Formats numbers, quantities and times for display.
 
-pub use host::human::{counted, grouped};
-pub use kernel::text::clipped;
+pub use host::human::{format_count, format_thousands};
+pub use kernel::text::truncate_with_ellipsis;
 
 /// Rewrites exact quantities in `text`, such as `67101609ns`, in larger units with three decimals:
 /// times from 1 ms in `ms`, shorter ones in `us`, and sizes from 1,000 bytes in `KB`. Use it only
@@ -12,7 +12,9 @@ pub(crate) fn humanise_units(text: &str) -> String {
         let number = |unit: &str| head.strip_suffix(unit)?.parse::<u64>().ok();
         let time = number("ns").or_else(|| number("us")?.checked_mul(1_000));
         match (time, number("B")) {
-            (Some(ns), _) if ns >= 1_000_000 => format!("{} ms{comma}", host::unit::millis(ns)),
+            (Some(ns), _) if ns >= 1_000_000 => {
+                format!("{} ms{comma}", host::unit::show_millis(ns))
+            }
             (Some(ns), _) if ns >= 1_000 && head.ends_with("ns") => {
                 format!("{}.{:03} us{comma}", ns / 1_000, ns % 1_000)
             }
@@ -26,26 +28,26 @@ pub(crate) fn humanise_units(text: &str) -> String {
 }
 
 /// Formats nanoseconds as `61.234 s`.
-pub fn seconds(ns: u64) -> String {
+pub fn format_seconds(ns: u64) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
 }
 
 /// Formats nanoseconds as `20.301 305`: seconds, milliseconds and microseconds.
-pub fn instant(ns: u64) -> String {
+pub fn format_timestamp(ns: u64) -> String {
     let us = ns / 1_000;
     format!("{}.{:03} {:03}", us / 1_000_000, us / 1_000 % 1_000, us % 1_000)
 }
 
 /// Formats a metric's value in its unit (`ms`, `bytes` or `1/s`). Other units print the bare
 /// number.
-pub fn quantity(value: f64, unit: &str) -> String {
+pub fn format_quantity(value: f64, unit: &str) -> String {
     match unit {
         "ms" => format!("{value:.3} ms"),
-        "bytes" => host::human::bytes(value.round() as u64),
+        "bytes" => host::human::format_bytes(value.round() as u64),
         "1/s" => {
-            let rate = host::human::significant(value, 3);
-            // `grouped` expects a whole number. A rate with decimals is below 100.
-            format!("{}/s", if rate.contains('.') { rate } else { grouped(rate) })
+            let rate = host::human::format_significant(value, 3);
+            // `format_thousands` expects a whole number. A rate with decimals is below 100.
+            format!("{}/s", if rate.contains('.') { rate } else { format_thousands(rate) })
         }
         _ => format!("{value}"),
     }
@@ -65,10 +67,10 @@ mod tests {
 
     #[test]
     fn times_and_quantities_are_formatted() {
-        assert_eq!(quantity(12_000.0, "bytes"), "12 KB");
-        assert_eq!(quantity(1_234.4, "1/s"), "1,234/s");
-        assert_eq!(quantity(27.94, "1/s"), "27.9/s");
-        assert_eq!(seconds(61_234_567_890), "61.234 s");
-        assert_eq!(instant(20_301_305_999), "20.301 305");
+        assert_eq!(format_quantity(12_000.0, "bytes"), "12 KB");
+        assert_eq!(format_quantity(1_234.4, "1/s"), "1,234/s");
+        assert_eq!(format_quantity(27.94, "1/s"), "27.9/s");
+        assert_eq!(format_seconds(61_234_567_890), "61.234 s");
+        assert_eq!(format_timestamp(20_301_305_999), "20.301 305");
     }
 }

@@ -2,68 +2,68 @@
 //! first failure, and the commands to try next. No scenario is hard-coded: the settings that a fix
 //! changes come from comparing both files, and every value is a metric of the runs.
 
-use host::text::quoted;
+use host::text::shell_quote;
 use kernel::outcome::Verdict;
-use kernel::run::show;
+use kernel::run::format_metric;
 use kernel::scenario::Scenario;
 use kernel::scenario::sibling::{Difference, differences};
 use kernel::session::Session;
 use kernel::tour::{TourResult, TourStop};
 
 use crate::run::text::{RunReport, verdict_label};
-use crate::table::{table, truncated, wrapped};
+use crate::table::{render_table, truncate_line, wrap_text};
 
 /// The metrics in the table, if any run has them.
-const COLUMNS: [&str; 5] =
+const PREFERRED_METRICS: [&str; 5] =
     ["leader_changes", "no_leader_total", "lease_gap_max", "wal_bytes_max", "write_p99"];
 /// The maximum number of lines in the timeline.
-const TIMELINE_LINES: usize = 15;
+const TIMELINE_LINES_MAX: usize = 15;
 /// The maximum number of settings listed per row.
-const SETTINGS_MAX: usize = 2;
+const SETTINGS_PER_ROW_MAX: usize = 2;
 /// The width at which text wraps, in characters.
-const WIDTH: usize = 110;
+const WRAP_WIDTH: usize = 110;
 
 /// One line of JSON per failure.
-pub fn json(result: &TourResult) -> String {
+pub fn render_json(result: &TourResult) -> String {
     let line = |s: &TourStop| {
-        format!("{}\n", s.failure.outcome.json(s.fix.as_ref().map(|fix| &fix.outcome)))
+        format!("{}\n", s.failing_run.outcome.json(s.fixed_run.as_ref().map(|fix| &fix.outcome)))
     };
     result.stops.iter().map(line).collect()
 }
 
 /// The tour as text.
-pub fn text(session: &Session, result: &TourResult) -> String {
+pub fn render_text(session: &Session, result: &TourResult) -> String {
     let seed = result.seed;
     let stops = &result.stops;
-    let first = &stops[0].failure.scenario;
-    let columns = columns(stops);
+    let first = &stops[0].failing_run.scenario;
+    let columns = select_metric_columns(stops);
     let about = format!(
         "Wavetank runs real node code in virtual time, on simulated disks, networks and clocks. Each \
          failure below is reproduced with seed {seed}, and then run again with the setting that fixes it."
     );
     let title = |(number, stop): (usize, &TourStop)| {
-        format!("  {number}. {}\n", stop.failure.scenario.head.title.0)
+        format!("  {number}. {}\n", stop.failing_run.scenario.head.title.0)
     };
     let titles: String = (1..).zip(stops).map(title).collect();
-    let timeline = RunReport::new(session, &first.name, first, &stops[0].failure.outcome);
-    let mut text = wrapped(&about, 0, WIDTH);
-    text.push_str(&format!("\n{titles}\n{}", rows(stops, &columns)));
-    if let Some(timeline) = timeline.timeline(TIMELINE_LINES) {
+    let timeline = RunReport::new(session, &first.name, first, &stops[0].failing_run.outcome);
+    let mut text = wrap_text(&about, 0, WRAP_WIDTH);
+    text.push_str(&format!("\n{titles}\n{}", render_tour_table(stops, &columns)));
+    if let Some(timeline) = timeline.render_timeline(TIMELINE_LINES_MAX) {
         text.push_str(&format!("\nFailure 1 in detail\n{timeline}"));
     }
-    text.push_str(&format!("\nNext\n{}", next_commands(session, stops, &columns, seed)));
+    text.push_str(&format!("\nNext\n{}", render_next_commands(session, stops, &columns, seed)));
     text
 }
 
-/// Returns the metrics for the table: those in `COLUMNS` that some run has, or else the scenarios'
+/// Returns the metrics for the table: those in `PREFERRED_METRICS` that some run has, or else the scenarios'
 /// own columns.
-fn columns(stops: &[TourStop]) -> Vec<String> {
-    let has = |name: &str| stops.iter().any(|s| s.failure.outcome.measure(name).is_some());
+fn select_metric_columns(stops: &[TourStop]) -> Vec<String> {
+    let has = |name: &str| stops.iter().any(|s| s.failing_run.outcome.measure(name).is_some());
     let mut columns: Vec<String> =
-        COLUMNS.iter().filter(|c| has(c)).map(|c| (*c).to_string()).collect();
+        PREFERRED_METRICS.iter().filter(|c| has(c)).map(|c| (*c).to_string()).collect();
     if columns.is_empty() {
-        for name in stops.iter().flat_map(|s| &s.failure.scenario.columns) {
-            if has(name) && !columns.contains(name) && columns.len() < COLUMNS.len() {
+        for name in stops.iter().flat_map(|s| &s.failing_run.scenario.columns) {
+            if has(name) && !columns.contains(name) && columns.len() < PREFERRED_METRICS.len() {
                 columns.push(name.clone());
             }
         }
@@ -73,7 +73,7 @@ fn columns(stops: &[TourStop]) -> Vec<String> {
 
 /// Renders the table. Each run has a line of metrics, and a line with the settings in which it
 /// differs from its counterpart.
-fn rows(stops: &[TourStop], columns: &[String]) -> String {
+fn render_tour_table(stops: &[TourStop], columns: &[String]) -> String {
     let split = |name: &String| match name.rsplit_once('_') {
         Some((head, tail)) => (format!("{head}_"), tail.to_string()),
         None => (String::new(), name.clone()),
@@ -84,13 +84,15 @@ fn rows(stops: &[TourStop], columns: &[String]) -> String {
         cells.iter().map(|c| (*c).to_string()).chain(rest).collect::<Vec<String>>()
     };
     let mut rows = vec![line(["", "", ""], upper), line(["", "scenario", "result"], lower)];
-    for (number, TourStop { failure, fix, .. }) in (1..).zip(stops) {
+    for (number, TourStop { failing_run, fixed_run, .. }) in (1..).zip(stops) {
         let (failure_settings, fix_settings) =
-            settings(&failure.scenario, fix.as_ref().map(|fix| &*fix.scenario));
-        let failure = (format!("{number}."), "reproduced", &failure.outcome, failure_settings);
-        let fix = fix.as_ref().map(|fix| (String::new(), "fixed", &fix.outcome, fix_settings));
+            differing_settings(&failing_run.scenario, fixed_run.as_ref().map(|fix| &*fix.scenario));
+        let failure = (format!("{number}."), "reproduced", &failing_run.outcome, failure_settings);
+        let fix =
+            fixed_run.as_ref().map(|fix| (String::new(), "fixed", &fix.outcome, fix_settings));
         for (number, expected, outcome, settings) in std::iter::once(failure).chain(fix) {
-            let metric = |name: &String| outcome.measure(name).map_or("-".to_string(), show);
+            let metric =
+                |name: &String| outcome.measure(name).map_or("-".to_string(), format_metric);
             let metrics = columns.iter().map(metric).collect();
             let result = match outcome.verdict {
                 Verdict::Shown | Verdict::Pass => expected.to_string(),
@@ -104,21 +106,21 @@ fn rows(stops: &[TourStop], columns: &[String]) -> String {
     for row in &mut rows {
         row.resize(3 + columns.len(), String::new());
     }
-    table(rows, 2, Some(3))
+    render_table(rows, 2, Some(3))
 }
 
 /// Returns the settings in which a scenario and its fix differ, as (the scenario's values, the
 /// fix's values).
-fn settings(failure: &Scenario, fix: Option<&Scenario>) -> (String, String) {
+fn differing_settings(failure: &Scenario, fix: Option<&Scenario>) -> (String, String) {
     let differences = fix.map_or_else(Vec::new, |fix| differences(failure, fix));
     let of = |value: fn(&Difference) -> &Option<String>| {
         let one = |d: &Difference| {
             let name = d.key.strip_prefix("cluster.config.").unwrap_or(&d.key);
-            let value = value(d).as_ref().map_or("-".to_string(), |v| truncated(v, 24));
+            let value = value(d).as_ref().map_or("-".to_string(), |v| truncate_line(v, 24));
             format!("{} {value}", name.strip_suffix(".value").unwrap_or(name))
         };
-        let named: Vec<String> = differences.iter().take(SETTINGS_MAX).map(one).collect();
-        match differences.len().saturating_sub(SETTINGS_MAX) {
+        let named: Vec<String> = differences.iter().take(SETTINGS_PER_ROW_MAX).map(one).collect();
+        match differences.len().saturating_sub(SETTINGS_PER_ROW_MAX) {
             0 => named.join(", "),
             more => format!("{} and {more} more", named.join(", ")),
         }
@@ -127,9 +129,14 @@ fn settings(failure: &Scenario, fix: Option<&Scenario>) -> (String, String) {
 }
 
 /// Renders the suggested next commands, each with its purpose.
-fn next_commands(session: &Session, stops: &[TourStop], columns: &[String], seed: u64) -> String {
-    let first = &stops[0].failure.scenario.name;
-    let last = &stops[stops.len() - 1].failure.scenario;
+fn render_next_commands(
+    session: &Session,
+    stops: &[TourStop],
+    columns: &[String],
+    seed: u64,
+) -> String {
+    let first = &stops[0].failing_run.scenario.name;
+    let last = &stops[stops.len() - 1].failing_run.scenario;
     let measures = &session.registry.measures;
     let known = columns.iter().find(|c| measures.iter().any(|(name, _)| name == c));
     let (word, what) = match known {
@@ -139,9 +146,9 @@ fn next_commands(session: &Session, stops: &[TourStop], columns: &[String], seed
     let program = session.registry.program();
     let seeds = last.ci.seeds.min(20);
     let mut lines = vec![
-        (format!("run {} --seed {seed}", quoted(first)), "the full report of failure 1"),
-        (format!("explain {}", quoted(word)), what),
-        (format!("sweep {} --seeds 0..{seeds}", quoted(&last.name)), "try more seeds"),
+        (format!("run {} --seed {seed}", shell_quote(first)), "the full report of failure 1"),
+        (format!("explain {}", shell_quote(word)), what),
+        (format!("sweep {} --seeds 0..{seeds}", shell_quote(&last.name)), "try more seeds"),
     ];
     if session.registry.node("program").is_some() {
         lines.push(("storm -- ./my-server".into(), "test your own program"));
@@ -149,5 +156,5 @@ fn next_commands(session: &Session, stops: &[TourStop], columns: &[String], seed
     let row = |(command, what): &(String, &str)| {
         vec![format!("{program} {command}"), format!("# {what}")]
     };
-    table(lines.iter().map(row).collect(), 2, None)
+    render_table(lines.iter().map(row).collect(), 2, None)
 }

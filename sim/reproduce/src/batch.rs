@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 
 use kernel::error::Error;
 use kernel::session::Session;
-use kernel::sweep::batch::{self, BatchEntry, Counters, Runs};
-use report::interrupt::Interrupt;
-use report::progress::{Progress, with_periodic_updates};
+use kernel::sweep::batch::{self, BatchEntry, BatchProgress, ScenarioRuns};
+use report::interrupt::InterruptHandler;
+use report::progress::{ProgressLine, with_periodic_updates};
 
 /// Runs each order (a scenario and its seeds) on `jobs` worker processes. Returns `None` if
 /// interrupted.
@@ -15,23 +15,23 @@ pub(crate) fn run_batch(
     name: &str,
     orders: &[BatchEntry],
     jobs: usize,
-    interrupt: &Interrupt,
-) -> Result<Option<Vec<Runs>>, Error> {
+    interrupt: &InterruptHandler,
+) -> Result<Option<Vec<ScenarioRuns>>, Error> {
     let total = orders.iter().map(|order| order.seeds.end - order.seeds.start).sum();
-    let mut progress = Progress::runs(name, total);
-    let counters = Counters::default();
+    let mut progress = ProgressLine::for_study_runs(name, total);
+    let counters = BatchProgress::default();
     // A single run can take minutes, so the progress line is updated on a timer.
     let runs = with_periodic_updates(
         || {
             progress.tick(
-                counters.finished.load(Ordering::Relaxed),
-                counters.failed.load(Ordering::Relaxed),
+                counters.finished_seeds.load(Ordering::Relaxed),
+                counters.failed_seeds.load(Ordering::Relaxed),
             )
         },
-        || batch::run(session, orders, jobs, &|| interrupt.is_stopped(), &counters),
+        || batch::run_batch(session, orders, jobs, &|| interrupt.is_stopped(), &counters),
     );
     progress.clear();
     // An error also stops any other batches in this process.
-    interrupt.stop().fetch_or(runs.is_err(), Ordering::SeqCst);
+    interrupt.stop_flag().fetch_or(runs.is_err(), Ordering::SeqCst);
     runs
 }

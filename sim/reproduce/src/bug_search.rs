@@ -16,7 +16,7 @@ mod search;
 mod target;
 mod text;
 
-pub use json::json;
-pub use result::SearchResult;
-pub use search::{Config, Search, SearchHandle};
-pub use text::text;
+pub use json::render_json;
+pub use result::BugSearchResult;
+pub use search::{BugSearch, BugSearchConfig, BugSearchHandle};
+pub use text::render_text;

@@ -13,7 +13,7 @@ mod measure;
 mod profile;
 mod text;
 
-pub use cost::Costs;
-pub use measure::{Config, run};
-pub use profile::{check_profile_name, profile};
-pub use text::text;
+pub use cost::MeasuredCosts;
+pub use measure::{CalibrationConfig, run_calibration};
+pub use profile::{check_profile_name, render_profile_toml};
+pub use text::render_text;

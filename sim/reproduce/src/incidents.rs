@@ -1,6 +1,6 @@
 //! Finds published outages by symptom, and runs the scenarios that reproduce them.
 //!
-//! Listing incidents runs nothing unless [`Query::run`] is set: the listed symptoms are those that
+//! Listing incidents runs nothing unless [`IncidentQuery::should_run`] is set: the listed symptoms are those that
 //! the scenario must show in a sweep. An incident that is selected by name is always run, with and
 //! without its fix.
 //!
@@ -13,6 +13,6 @@ mod pair;
 mod query;
 mod text;
 
-pub use json::json;
-pub use query::{Matches, Query, find};
-pub use text::text;
+pub use json::render_json;
+pub use query::{IncidentMatches, IncidentQuery, find_incidents};
+pub use text::render_text;

@@ -7,7 +7,7 @@
 //!
 //! A row outside its interval, or an order that does not hold, is a result and not a failure. Only
 //! failed runs affect the exit code, as they would in a sweep. A scaled-down scenario runs at full
-//! scale unless [`Config::scaled`] is set. Fitting and sensitivity analysis always use the
+//! scale unless [`ReproductionConfig::runs_scaled_down`] is set. Fitting and sensitivity analysis always use the
 //! scaled-down size.
 
 mod fit;
@@ -19,6 +19,6 @@ mod sensitivity;
 pub(crate) mod summary;
 mod text;
 
-pub use json::json;
-pub use run::{Config, Reproduction, run};
-pub use text::{diagnostics, text};
+pub use json::render_json;
+pub use run::{ReproductionConfig, ReproductionResult, run_reproduction};
+pub use text::{render_diagnostics, render_text};

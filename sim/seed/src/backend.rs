@@ -8,42 +8,47 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::arm::{
-    Arm, BoxFuture, Close, ConnId, Done, FileId, ListenerId, MemoryOp, Op, RetainedState, TaskId,
-    ThreadId, Ticket,
+    Arm, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput, RetainedState,
+    TaskId, ThreadId, Ticket,
 };
-use host::{Chunks, Class, Event, Mono, TrySendError, Wall};
+use host::{Chunks, Event, IoClass, Mono, TrySendError, Wall};
 
-use crate::draw::mix;
-use crate::shared::{Shared, StateGuard};
-use crate::task::spawn;
+use crate::draw::hash_pair;
+use crate::shared::{RunHandle, RunStateGuard};
+use crate::task::spawn_task;
 use crate::world::{RequestKind, World};
 
 /// The ticket returned for a request made after the boot has ended. It never completes.
-const NEVER: Ticket = Ticket::MAX;
+const NEVER_COMPLETING_TICKET: Ticket = Ticket::MAX;
 
 /// The backend for one boot of a simulated host.
 pub struct SimBackend {
-    shared: Shared,
-    host: usize,
-    boot: u32,
-    name: String,
+    shared: RunHandle,
+    host_index: usize,
+    boot_number: u32,
+    host_name: String,
 }
 
 impl SimBackend {
-    pub(crate) fn new(shared: Shared, host: usize, boot: u32, name: String) -> SimBackend {
-        SimBackend { shared, host, boot, name }
+    pub(crate) fn new(
+        shared: RunHandle,
+        host_index: usize,
+        boot_number: u32,
+        host_name: String,
+    ) -> SimBackend {
+        SimBackend { shared, host_index, boot_number, host_name }
     }
 
     /// Borrows the world, or returns `None` if this boot has ended.
     #[inline(always)]
-    fn world(&self) -> Option<StateGuard<World>> {
+    fn world_in_this_boot(&self) -> Option<RunStateGuard<World>> {
         let world = self.shared.try_world()?;
-        world.env.hosts[self.host].is_in_boot(self.boot).then_some(world)
+        world.env.hosts[self.host_index].is_alive_in_boot(self.boot_number).then_some(world)
     }
 
     /// Calls the closure with the world, or returns `None` if this boot has ended.
     fn with_world<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
-        self.world().map(|mut world| act(&mut world))
+        self.world_in_this_boot().map(|mut world| act(&mut world))
     }
 
     /// Calls the closure with the world even if this boot has ended. Returns `None` if the run has
@@ -56,18 +61,18 @@ impl SimBackend {
 
 /// Routes a request to the subsystem that owns its resource.
 #[inline(always)]
-fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
+fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
     let World { env, network, storage, cpus, clocks, memory, .. } = world;
     let result = match op {
         Op::Open { path, mode } => storage.open(host, &path, mode),
         Op::Rename { from, to } => storage.rename(env, host, &from, &to),
-        Op::Remove { path } => storage.disk_mut(host).remove(&path).map(|()| Done::Unit),
-        Op::List { prefix } => Ok(Done::Names(storage.disk(host).files().list(&prefix))),
+        Op::Remove { path } => storage.disk_mut(host).remove(&path).map(|()| OpOutput::Unit),
+        Op::List { prefix } => Ok(OpOutput::Names(storage.disk(host).files().list(&prefix))),
         Op::Truncate { file, len } => {
-            storage.disk_mut(host).truncate(file, len).map(|()| Done::Unit)
+            storage.disk_mut(host).truncate(file, len).map(|()| OpOutput::Unit)
         }
-        Op::Len { file } => storage.disk(host).file_len(file).map(Done::Number),
-        Op::Space => Ok(Done::Number(storage.disk(host).files().space_left())),
+        Op::Len { file } => storage.disk(host).file_len(file).map(OpOutput::Number),
+        Op::Space => Ok(OpOutput::Number(storage.disk(host).files().space_left())),
         Op::Listen { addr } => network.listen(env, host, &addr),
         // The remaining operations may complete asynchronously.
         Op::Sleep { until } => return clocks[host].submit_sleep(env, until),
@@ -90,48 +95,60 @@ fn submit(world: &mut World, host: usize, op: Op) -> Ticket {
             return network.submit_send(env, host, conn as usize, class, frame);
         }
         Op::Recv { conn } => return network.submit_recv(env, host, conn as usize),
-        Op::Hold { thread, work } => return cpus.submit_hold(env, host, thread, work),
-        Op::Block { thread } => return cpus.submit_block(env, host, thread),
-        Op::Stopping => return env.hosts.submit_stopping(&mut env.scheduler, host),
+        Op::Hold { thread, work } => return cpus.submit_work(env, host, thread, work),
+        Op::Block { thread } => return cpus.submit_thread_block(env, host, thread),
+        Op::Stopping => return env.hosts.submit_stop_wait(&mut env.scheduler, host),
         Op::Join { task } => return env.scheduler.submit_join(host, task),
-        Op::Collect => return memory.submit_collect(env, cpus, host),
+        Op::Collect => return memory.submit_full_gc(env, cpus, host),
     };
-    env.scheduler.completed(host, result)
+    env.scheduler.completed_request(host, result)
 }
 
 impl Arm for SimBackend {
     fn name(&self) -> &str {
-        &self.name
+        &self.host_name
     }
 
     fn submit(&self, op: Op) -> Ticket {
-        let Some(mut world) = self.world() else { return NEVER };
-        if !world.env.observation.is_on() {
-            return submit(&mut world, self.host, op);
+        let Some(mut world) = self.world_in_this_boot() else { return NEVER_COMPLETING_TICKET };
+        if !world.env.observer.is_enabled() {
+            return submit_to_subsystem(&mut world, self.host_index, op);
         }
-        let kind = RequestKind::of(&op);
-        let ticket = submit(&mut world, self.host, op);
+        let kind = RequestKind::from_op(&op);
+        let ticket = submit_to_subsystem(&mut world, self.host_index, op);
         let env = &mut world.env;
-        let is_pending = env.scheduler.is_waiting(ticket);
-        env.observation.on_request(env.now(), env.actor(self.host), ticket, kind, is_pending);
+        let is_pending = env.scheduler.is_pending(ticket);
+        env.observer.on_request(
+            env.now(),
+            env.current_actor(self.host_index),
+            ticket,
+            kind,
+            is_pending,
+        );
         ticket
     }
 
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
-        let read =
-            |w: &mut World| w.storage.submit_read(&mut w.env, self.host, file, (offset, len), true);
-        self.with_world(read).unwrap_or(NEVER)
+        let read = |w: &mut World| {
+            w.storage.submit_read(&mut w.env, self.host_index, file, (offset, len), true)
+        };
+        self.with_world(read).unwrap_or(NEVER_COMPLETING_TICKET)
     }
 
-    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<Done>> {
-        match self.world() {
-            Some(mut world) if ticket != NEVER => {
-                if !world.env.observation.is_on() {
+    fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
+        match self.world_in_this_boot() {
+            Some(mut world) if ticket != NEVER_COMPLETING_TICKET => {
+                if !world.env.observer.is_enabled() {
                     return world.poll_request(ticket, cx.waker());
                 }
                 let result = ready!(world.poll_request(ticket, cx.waker()));
                 let env = &mut world.env;
-                env.observation.on_result(env.now(), env.actor(self.host), ticket, &result);
+                env.observer.on_request_result(
+                    env.now(),
+                    env.current_actor(self.host_index),
+                    ticket,
+                    &result,
+                );
                 Poll::Ready(result)
             }
             _ => Poll::Pending,
@@ -139,34 +156,37 @@ impl Arm for SimBackend {
     }
 
     fn forget(&self, ticket: Ticket) {
-        let Some(mut world) = self.world() else { return };
-        if ticket == NEVER {
+        let Some(mut world) = self.world_in_this_boot() else { return };
+        if ticket == NEVER_COMPLETING_TICKET {
             return;
         }
         let World { env, network, .. } = &mut *world;
-        if env.observation.is_on() {
-            env.observation.on_abandon(env.now(), self.host, ticket, |end| network.inbox_len(end));
+        if env.observer.is_enabled() {
+            env.observer.on_request_abandoned(env.now(), self.host_index, ticket, |end| {
+                network.inbox_len(end)
+            });
         }
         world.free_request(ticket);
     }
 
     fn now(&self) -> Mono {
-        self.with_world_in_any_boot(|w| w.clocks[self.host].read_mono(&mut w.env))
+        self.with_world_in_any_boot(|w| w.clocks[self.host_index].read_mono(&mut w.env))
             .unwrap_or(Mono(0))
     }
 
     fn awake(&self) -> Mono {
-        self.with_world_in_any_boot(|w| w.clocks[self.host].read_awake(&mut w.env))
+        self.with_world_in_any_boot(|w| w.clocks[self.host_index].read_awake_time(&mut w.env))
             .unwrap_or(Mono(0))
     }
 
     fn wall(&self) -> Wall {
-        self.with_world_in_any_boot(|w| w.clocks[self.host].read_wall(&mut w.env))
+        self.with_world_in_any_boot(|w| w.clocks[self.host_index].read_wall(&mut w.env))
             .unwrap_or(Wall(0))
     }
 
     fn thread(&self, name: &'static str) -> ThreadId {
-        self.world().map_or(0, |mut world| world.cpus.thread(self.host, name))
+        self.world_in_this_boot()
+            .map_or(0, |mut world| world.cpus.get_or_create_thread(self.host_index, name))
     }
 
     fn parks(&self) -> bool {
@@ -174,25 +194,25 @@ impl Arm for SimBackend {
     }
 
     fn spawn(&self, thread: ThreadId, what: &'static str, task: BoxFuture) -> TaskId {
-        let Some(mut world) = self.world() else { return u64::MAX };
-        spawn(self.shared, &mut world, self.host, thread, what, task)
+        let Some(mut world) = self.world_in_this_boot() else { return u64::MAX };
+        spawn_task(self.shared, &mut world, self.host_index, thread, what, task)
     }
 
     fn cancel(&self, task: TaskId) {
-        let Some(mut world) = self.world() else { return };
+        let Some(mut world) = self.world_in_this_boot() else { return };
         world.cancel_task(task);
-        let dead = world.env.scheduler.take_discarded();
+        let dead = world.env.scheduler.take_discarded_futures();
         drop(world);
         drop(dead);
     }
 
-    fn try_send(&self, conn: ConnId, class: Class, frame: Chunks) -> Result<(), TrySendError> {
+    fn try_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Result<(), TrySendError> {
         let sent = self.with_world(|w| w.network.try_send(&mut w.env, conn as usize, class, frame));
         sent.unwrap_or(Err(TrySendError::Closed))
     }
 
-    fn close(&self, conn: ConnId, how: Close) {
-        self.with_world(|w| w.network.close(&mut w.env, conn as usize, how));
+    fn close(&self, conn: ConnId, how: CloseMode) {
+        self.with_world(|w| w.network.close_endpoint(&mut w.env, conn as usize, how));
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
@@ -200,30 +220,31 @@ impl Arm for SimBackend {
     }
 
     fn close_file(&self, file: FileId) {
-        self.with_world(|world| world.storage.close(self.host, file));
+        self.with_world(|world| world.storage.close(self.host_index, file));
     }
 
     fn close_listener(&self, listener: ListenerId) {
-        self.with_world(|w| w.network.close_listener(&mut w.env, self.host, listener));
+        self.with_world(|w| w.network.close_listener(&mut w.env, self.host_index, listener));
     }
 
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32] {
-        match self.world() {
+        match self.world_in_this_boot() {
             Some(world) => {
-                let owner = world.env.hosts.identity(self.host) << 32 | u64::from(self.boot);
-                world.env.draws.key(stream, owner, mix(key, 0))
+                let owner =
+                    world.env.hosts.rng_key(self.host_index) << 32 | u64::from(self.boot_number);
+                world.env.draws.key(stream, owner, hash_pair(key, 0))
             }
             None => [0; 32],
         }
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        let result = self.with_world(|world| world.request_memory(self.host, op));
+        let result = self.with_world(|world| world.request_memory(self.host_index, op));
         result.unwrap_or_else(|| Err(io::Error::other("this boot of the host has ended")))
     }
 
     fn share(&self, bytes: Bytes) -> Bytes {
-        match self.world() {
+        match self.world_in_this_boot() {
             Some(mut world) => world.memory.dedup(bytes),
             None => bytes,
         }
@@ -232,19 +253,19 @@ impl Arm for SimBackend {
     fn leave(&self, remains: RetainedState) {
         // A boot calls this while it shuts down, so it may already have ended.
         self.with_world_in_any_boot(|world| {
-            world.env.hosts[self.host].retain_memory(self.boot, remains)
+            world.env.hosts[self.host_index].retain_memory(self.boot_number, remains)
         });
     }
 
     fn inherit(&self) -> Option<RetainedState> {
-        self.world()?.env.hosts[self.host].take_retained_memory()
+        self.world_in_this_boot()?.env.hosts[self.host_index].take_retained_memory()
     }
 
     fn emit(&self, event: &dyn Event) {
-        self.with_world(|world| self.shared.emit(world, self.host, event));
+        self.with_world(|world| self.shared.emit_event(world, self.host_index, event));
     }
 
     fn planted(&self, bug: &'static str) -> bool {
-        self.world().is_some_and(|world| world.env.faults.is_bug_injected(bug))
+        self.world_in_this_boot().is_some_and(|world| world.env.faults.is_bug_injected(bug))
     }
 }

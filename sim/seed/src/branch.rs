@@ -14,7 +14,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use host::unit::{parse_instant, show};
+use host::unit::{parse_instant, show_duration};
 
 use crate::Time;
 
@@ -40,7 +40,7 @@ impl Branch {
 
 impl fmt::Display for Branch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", show(Duration::from_nanos(self.at)), self.number)
+        write!(f, "{}:{}", show_duration(Duration::from_nanos(self.at)), self.number)
     }
 }
 

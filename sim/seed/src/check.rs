@@ -10,23 +10,23 @@ use std::any::{Any, TypeId};
 use host::{Event, Mono, Role};
 
 use crate::Time;
-pub use crate::event::Instants;
-use crate::evidence::Evidence;
+pub use crate::event::PhaseTimes;
+use crate::evidence::CheckEvidence;
 use crate::world::World;
 
 /// An event with its time and origin, as passed to a check.
-pub struct Fact<'a> {
+pub struct ObservedEvent<'a> {
     /// Virtual time in nanoseconds.
     pub at: Time,
     /// The index of the host that emitted the event. Nodes come before clients.
     pub host: usize,
     /// The boot number of the emitting host, counted from 1.
     pub boot: u32,
-    /// The event itself. Use [`Fact::get`] to downcast it.
+    /// The event itself. Use [`ObservedEvent::get`] to downcast it.
     pub event: &'a dyn Event,
 }
 
-impl Fact<'_> {
+impl ObservedEvent<'_> {
     /// Returns the event if it is of type `T`.
     pub fn get<T: Event>(&self) -> Option<&T> {
         (self.event as &dyn Any).downcast_ref()
@@ -34,50 +34,86 @@ impl Fact<'_> {
 }
 
 /// A check's read-only view of the simulator's state.
-pub struct View<'a> {
+pub struct CheckView<'a> {
     pub(crate) world: &'a World,
-    pub(crate) roles: &'a [Option<Role>],
+    pub(crate) host_roles: &'a [Option<Role>],
 }
 
-impl View<'_> {
+impl CheckView<'_> {
     /// Virtual time in nanoseconds.
     pub fn now(&self) -> Time {
         self.world.now()
     }
 
     /// The number of hosts that run the node under test. They are hosts `0..nodes`.
+    pub fn node_count(&self) -> usize {
+        self.world.env.hosts.node_indices().len()
+    }
+
+    /// The released name of [`Self::node_count`].
+    #[doc(hidden)]
     pub fn nodes(&self) -> usize {
-        self.world.env.hosts.nodes().len()
+        self.node_count()
     }
 
     /// The number of hosts, including clients.
-    pub fn hosts(&self) -> usize {
+    pub fn host_count(&self) -> usize {
         self.world.env.hosts.len()
     }
 
+    /// The released name of [`Self::host_count`].
+    #[doc(hidden)]
+    pub fn hosts(&self) -> usize {
+        self.host_count()
+    }
+
     /// The times of the run's phase changes so far.
-    pub fn instants(&self) -> Instants {
-        self.world.progress.instants()
+    pub fn phase_times(&self) -> PhaseTimes {
+        self.world.progress.phase_times()
+    }
+
+    /// The released name of [`Self::phase_times`].
+    #[doc(hidden)]
+    pub fn instants(&self) -> PhaseTimes {
+        self.phase_times()
     }
 
     /// The number of tasks in the host's process.
+    pub fn task_count(&self, host: usize) -> usize {
+        self.world.env.scheduler.live_tasks_of(host).len()
+    }
+
+    /// The released name of [`Self::task_count`].
+    #[doc(hidden)]
     pub fn tasks(&self, host: usize) -> usize {
-        self.world.env.scheduler.tasks_of(host).len()
+        self.task_count(host)
     }
 
     /// The number of tasks that the host has spawned, over all its boots.
+    pub fn spawned_task_count(&self, host: usize) -> u64 {
+        self.world.env.scheduler.spawn_count(host)
+    }
+
+    /// The released name of [`Self::spawned_task_count`].
+    #[doc(hidden)]
     pub fn spawned(&self, host: usize) -> u64 {
-        self.world.env.scheduler.spawned(host)
+        self.spawned_task_count(host)
     }
 
     /// A host's name.
-    pub fn name(&self, host: usize) -> &str {
+    pub fn host_name(&self, host: usize) -> &str {
         self.world.env.hosts[host].name()
+    }
+
+    /// The released name of [`Self::host_name`].
+    #[doc(hidden)]
+    pub fn name(&self, host: usize) -> &str {
+        self.host_name(host)
     }
 
     /// Whether the host's process exists (it may be paused).
     pub fn live(&self, host: usize) -> bool {
-        self.world.env.hosts[host].is_live()
+        self.world.env.hosts[host].has_process()
     }
 
     /// Whether the host's process is paused.
@@ -91,33 +127,63 @@ impl View<'_> {
     }
 
     /// Whether any node is down, paused or unreachable from another node.
-    pub fn disturbed(&self) -> bool {
+    pub fn is_any_node_unavailable(&self) -> bool {
         let env = &self.world.env;
-        env.hosts.nodes().any(|h| !self.live(h) || self.paused(h))
+        env.hosts.node_indices().any(|h| !self.live(h) || self.paused(h))
             || self.world.network.any_node_is_unreachable(env)
     }
 
+    /// The released name of [`Self::is_any_node_unavailable`].
+    #[doc(hidden)]
+    pub fn disturbed(&self) -> bool {
+        self.is_any_node_unavailable()
+    }
+
     /// Whether a fault has destroyed or changed durable bytes on the host's disk.
-    pub fn damaged(&self, host: usize) -> bool {
+    pub fn has_disk_damage(&self, host: usize) -> bool {
         self.world.storage.disk(host).losses().is_damaged()
+    }
+
+    /// The released name of [`Self::has_disk_damage`].
+    #[doc(hidden)]
+    pub fn damaged(&self, host: usize) -> bool {
+        self.has_disk_damage(host)
     }
 
     /// Whether the host has lost durable bytes or directory entries in a way that cannot be
     /// reliably detected.
-    pub fn forgot(&self, host: usize) -> bool {
+    pub fn has_silent_data_loss(&self, host: usize) -> bool {
         self.world.storage.disk(host).losses().has_silent_loss()
+    }
+
+    /// The released name of [`Self::has_silent_data_loss`].
+    #[doc(hidden)]
+    pub fn forgot(&self, host: usize) -> bool {
+        self.has_silent_data_loss(host)
     }
 
     /// Whether the host's node refused to serve because of disk damage or data loss. Such a node
     /// stays down.
+    pub fn has_refused_to_serve(&self, host: usize) -> bool {
+        self.world.env.hosts[host].has_refused_to_serve()
+    }
+
+    /// The released name of [`Self::has_refused_to_serve`].
+    #[doc(hidden)]
     pub fn refused(&self, host: usize) -> bool {
-        self.world.env.hosts[host].has_refused()
+        self.has_refused_to_serve(host)
     }
 
     /// Whether the cluster had not yet recovered from the final fault when read-back began. In that
     /// case an unreadable key may still exist, but a key that reads as missing is still lost.
+    pub fn is_recovery_overdue(&self) -> bool {
+        self.world.progress.is_recovery_overdue()
+    }
+
+    /// The released name of [`Self::is_recovery_overdue`].
+    #[doc(hidden)]
     pub fn overdue(&self) -> bool {
-        self.world.progress.is_overdue()
+        self.is_recovery_overdue()
     }
 
     /// The length of the prefix of a file that would survive a power loss now.
@@ -127,41 +193,83 @@ impl View<'_> {
 
     /// The virtual time at which the host's monotonic clock reads `mono_ns`, assuming that it keeps
     /// its current rate.
+    pub fn virtual_time_at_mono(&self, host: usize, mono_ns: u64) -> Time {
+        self.world.clocks[host].virtual_time_at(Mono(mono_ns))
+    }
+
+    /// The released name of [`Self::virtual_time_at_mono`].
+    #[doc(hidden)]
     pub fn true_time(&self, host: usize, mono_ns: u64) -> Time {
-        self.world.clocks[host].true_time(Mono(mono_ns))
+        self.virtual_time_at_mono(host, mono_ns)
     }
 
     /// The host's current boot number, counted from 1.
+    pub fn boot_number(&self, host: usize) -> u32 {
+        self.world.env.hosts[host].boot_number()
+    }
+
+    /// The released name of [`Self::boot_number`].
+    #[doc(hidden)]
     pub fn boot(&self, host: usize) -> u32 {
-        self.world.env.hosts[host].boot()
+        self.boot_number(host)
     }
 
     /// Bytes that the host's node has written to files with the I/O class `class`, over all its
     /// boots.
+    pub fn written_bytes(&self, host: usize, class: &str) -> u64 {
+        self.world.storage.disk(host).bytes_written(class)
+    }
+
+    /// The released name of [`Self::written_bytes`].
+    #[doc(hidden)]
     pub fn written(&self, host: usize, class: &str) -> u64 {
-        self.world.storage.disk(host).written(class)
+        self.written_bytes(host, class)
     }
 
     /// Bytes in the host's files whose names start with `prefix`, durable or not.
-    pub fn bytes_below(&self, host: usize, prefix: &str) -> u64 {
+    pub fn file_bytes_with_prefix(&self, host: usize, prefix: &str) -> u64 {
         let files = self.world.storage.disk(host).files();
         let found = files.list(prefix).into_iter().filter_map(|path| files.find(&path));
         found.map(|file| files.len(file)).sum()
     }
 
+    /// The released name of [`Self::file_bytes_with_prefix`].
+    #[doc(hidden)]
+    pub fn bytes_below(&self, host: usize, prefix: &str) -> u64 {
+        self.file_bytes_with_prefix(host, prefix)
+    }
+
     /// The current memory use of the host's process, in bytes.
-    pub fn held(&self, host: usize) -> u64 {
+    pub fn memory_bytes(&self, host: usize) -> u64 {
         if self.live(host) { self.world.memory.heap(host).held() } else { 0 }
     }
 
+    /// The released name of [`Self::memory_bytes`].
+    #[doc(hidden)]
+    pub fn held(&self, host: usize) -> u64 {
+        self.memory_bytes(host)
+    }
+
     /// The host's peak memory use in bytes, over all its boots.
-    pub fn held_max(&self, host: usize) -> u64 {
+    pub fn peak_memory_bytes(&self, host: usize) -> u64 {
         self.world.memory.heap(host).peak()
     }
 
+    /// The released name of [`Self::peak_memory_bytes`].
+    #[doc(hidden)]
+    pub fn held_max(&self, host: usize) -> u64 {
+        self.peak_memory_bytes(host)
+    }
+
     /// The total bytes that the host has allocated, over all its boots.
-    pub fn allocated(&self, host: usize) -> u64 {
+    pub fn total_allocated_bytes(&self, host: usize) -> u64 {
         self.world.memory.heap(host).allocated()
+    }
+
+    /// The released name of [`Self::total_allocated_bytes`].
+    #[doc(hidden)]
+    pub fn allocated(&self, host: usize) -> u64 {
+        self.total_allocated_bytes(host)
     }
 
     /// Whether any fault of the plan has had an effect so far.
@@ -170,13 +278,13 @@ impl View<'_> {
     }
 
     /// Whether the run has an observer, such as a report that is being recorded.
-    pub fn observed(&self) -> bool {
-        self.world.env.observation.is_on()
+    pub fn has_observer(&self) -> bool {
+        self.world.env.observer.is_enabled()
     }
 
     /// The role that the host last reported, such as `leader` or `follower`.
     pub fn role(&self, host: usize) -> Option<&'static str> {
-        self.roles.get(host).copied().flatten().map(|r| r.word)
+        self.host_roles.get(host).copied().flatten().map(|r| r.word)
     }
 }
 
@@ -191,8 +299,14 @@ pub struct Finding {
 
 impl Finding {
     /// Creates a finding that involves one host.
-    pub fn at(host: usize, text: impl Into<String>) -> Finding {
+    pub fn on_host(host: usize, text: impl Into<String>) -> Finding {
         Finding { hosts: vec![host], text: text.into() }
+    }
+
+    /// The released name of [`Self::on_host`].
+    #[doc(hidden)]
+    pub fn at(host: usize, text: impl Into<String>) -> Finding {
+        Self::on_host(host, text)
     }
 }
 
@@ -208,7 +322,7 @@ pub enum LivenessStatus {
 /// Broken guarantees that a check tolerated because the faults that the scenario allows explain
 /// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Excused {
+pub struct ExcusedViolations {
     /// The name of the metric that counts these cases.
     pub name: &'static str,
     /// The number of cases. A count of zero is reported too.
@@ -230,7 +344,7 @@ pub enum Conclusion {
 
 /// The unit of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unit {
+pub enum MetricUnit {
     /// The value is in nanoseconds and is shown in milliseconds.
     Time,
     /// Bytes.
@@ -243,19 +357,31 @@ pub enum Unit {
     Ratio,
 }
 
-impl Unit {
+impl MetricUnit {
     /// All units.
-    pub const ALL: [Unit; 5] = [Unit::Time, Unit::Bytes, Unit::Rate, Unit::Count, Unit::Ratio];
+    pub const ALL: [MetricUnit; 5] = [
+        MetricUnit::Time,
+        MetricUnit::Bytes,
+        MetricUnit::Rate,
+        MetricUnit::Count,
+        MetricUnit::Ratio,
+    ];
 
     /// The unit's name in `--format json` output.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Unit::Time => "ms",
-            Unit::Bytes => "bytes",
-            Unit::Rate => "1/s",
-            Unit::Count => "count",
-            Unit::Ratio => "ratio",
+            MetricUnit::Time => "ms",
+            MetricUnit::Bytes => "bytes",
+            MetricUnit::Rate => "1/s",
+            MetricUnit::Count => "count",
+            MetricUnit::Ratio => "ratio",
         }
+    }
+
+    /// The released name of [`Self::as_str`].
+    #[doc(hidden)]
+    pub fn word(self) -> &'static str {
+        self.as_str()
     }
 }
 
@@ -264,19 +390,19 @@ impl Unit {
 pub struct Measure {
     /// The metric's name, which ends with the unit or the statistic, as in `write_p99`.
     pub name: &'static str,
-    /// The value as an integer, scaled as [`Unit`] describes.
+    /// The value as an integer, scaled as [`MetricUnit`] describes.
     pub value: u64,
     /// The unit and scale of `value`.
-    pub unit: Unit,
+    pub unit: MetricUnit,
 }
 
 impl Measure {
     /// The value in the unit that JSON and tables use.
     pub fn number(&self) -> f64 {
         match self.unit {
-            Unit::Time => self.value as f64 / 1e6,
-            Unit::Rate | Unit::Ratio => self.value as f64 / 1e3,
-            Unit::Bytes | Unit::Count => self.value as f64,
+            MetricUnit::Time => self.value as f64 / 1e6,
+            MetricUnit::Rate | MetricUnit::Ratio => self.value as f64 / 1e3,
+            MetricUnit::Bytes | MetricUnit::Count => self.value as f64,
         }
     }
 }
@@ -302,7 +428,7 @@ impl EventFilter {
 
 host::settings! {
     /// The kind of property that a check tests.
-    pub enum Property {
+    pub enum PropertyKind {
         /// Must hold at every moment.
         Always = "always",
         /// Must become true after all faults are healed.
@@ -332,13 +458,13 @@ pub enum FinalFault {
 #[non_exhaustive]
 pub struct CheckSettings {
     /// `check.model`.
-    pub model: Option<String>,
+    pub model_name: Option<String>,
     /// `check.consistency`.
     pub consistency: Option<String>,
     /// `check.final_fault`.
     pub final_fault: FinalFault,
     /// Whether the scenario lists no checks and therefore uses its node's default checks.
-    pub is_default: bool,
+    pub uses_default_checks: bool,
 }
 
 /// A check's state and logic for one run.
@@ -363,24 +489,24 @@ pub trait Check: Send {
     }
 
     /// Processes one event. An `Err` is a violation.
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding>;
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding>;
 
     /// Returns the result of a check that needs the whole history. Called once, after the last
     /// event, and only if no other check has failed the run.
-    fn conclude(&mut self, _view: &View<'_>) -> Conclusion {
+    fn conclude(&mut self, _view: &CheckView<'_>) -> Conclusion {
         Conclusion::Holds
     }
 
     /// For `eventually` checks: returns whether the property holds now. Called after all faults are
     /// healed.
-    fn standing(&self, _view: &View<'_>) -> LivenessStatus {
+    fn standing(&self, _view: &CheckView<'_>) -> LivenessStatus {
         LivenessStatus::Holds
     }
 
     /// For `eventually` checks: whether the cluster has recovered from the final fault, even if it
     /// missed earlier deadlines. With `None`, the cluster counts as recovered if the property holds
     /// or is expected to fail.
-    fn is_back(&self, _view: &View<'_>) -> Option<bool> {
+    fn is_back(&self, _view: &CheckView<'_>) -> Option<bool> {
         None
     }
 
@@ -397,8 +523,8 @@ pub trait Check: Send {
 
     /// Returns how much the check examined and any reasons why a pass would be vacuous. Called
     /// once, after `conclude`.
-    fn evidence(&self, _view: &View<'_>) -> Evidence {
-        Evidence::default()
+    fn evidence(&self, _view: &CheckView<'_>) -> CheckEvidence {
+        CheckEvidence::default()
     }
 
     /// For `measures` checks: whether the check also receives events before the load phase and
@@ -409,18 +535,30 @@ pub trait Check: Send {
 
     /// Returns the cases that the check tolerated, including those during the final fault. Called
     /// once, after the last event.
-    fn excused(&self) -> Option<Excused> {
+    fn excused(&self) -> Option<ExcusedViolations> {
         None
     }
 
     /// Returns the check's metrics, collected up to the time at which the metrics close.
-    fn measures(&self, _view: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, _view: &CheckView<'_>) -> Vec<Measure> {
         Vec::new()
     }
 }
 
 // Released names.
 #[doc(hidden)]
+pub use self::CheckView as View;
+#[doc(hidden)]
 pub use self::EventFilter as Hears;
 #[doc(hidden)]
+pub use self::ExcusedViolations as Excused;
+#[doc(hidden)]
 pub use self::LivenessStatus as Standing;
+#[doc(hidden)]
+pub use self::MetricUnit as Unit;
+#[doc(hidden)]
+pub use self::ObservedEvent as Fact;
+#[doc(hidden)]
+pub use self::PhaseTimes as Instants;
+#[doc(hidden)]
+pub use self::PropertyKind as Property;

@@ -15,21 +15,21 @@
 
 pub mod figure;
 
-use host::settings::nearest;
+use host::settings::suggest_spelling;
 
-use crate::doc::Reader;
-use crate::registry::{Registry, unknown};
+use crate::doc::SettingsReader;
+use crate::registry::{Registry, unknown_name_error};
 
-use figure::Printed;
+use figure::PublishedValue;
 
 /// The default for `claim_seeds`.
-const DEFAULT_SEEDS: u64 = 200;
+const DEFAULT_CLAIM_SEEDS: u64 = 200;
 /// The maximum for `claim_seeds`. A larger value is assumed to be a typo.
-const SEEDS_MAX: u64 = 100_000;
+const CLAIM_SEEDS_MAX: u64 = 100_000;
 
 /// The basis of a claim's simulated figure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum ClaimRole {
     /// No constant of the profile was taken from this row.
     Predicted,
     /// A constant of the profile was fitted to this row.
@@ -42,9 +42,9 @@ pub enum Role {
     Contradicted,
 }
 
-impl Role {
+impl ClaimRole {
     /// Each role's keyword and description.
-    pub const WORDS: [(&'static str, &'static str); 5] = [
+    pub const KEYWORDS: [(&'static str, &'static str); 5] = [
         ("predicted", "No constant of the scenario's profile was taken from this row."),
         (
             "fitted",
@@ -59,12 +59,27 @@ impl Role {
              The note gives the place.",
         ),
     ];
-    const ALL: [Role; 5] =
-        [Role::Predicted, Role::Fitted, Role::Charged, Role::Input, Role::Contradicted];
+
+    /// The released name of [`Self::KEYWORDS`].
+    #[doc(hidden)]
+    pub const WORDS: [(&'static str, &'static str); 5] = Self::KEYWORDS;
+    const ALL: [ClaimRole; 5] = [
+        ClaimRole::Predicted,
+        ClaimRole::Fitted,
+        ClaimRole::Charged,
+        ClaimRole::Input,
+        ClaimRole::Contradicted,
+    ];
 
     /// The role's keyword in a scenario file.
+    pub fn keyword(self) -> &'static str {
+        ClaimRole::KEYWORDS[self as usize].0
+    }
+
+    /// The released name of [`Self::keyword`].
+    #[doc(hidden)]
     pub fn word(self) -> &'static str {
-        Role::WORDS[self as usize].0
+        self.keyword()
     }
 }
 
@@ -81,34 +96,44 @@ pub enum Provenance {
 
 impl Provenance {
     /// Each provenance's keyword and description. `predicted` is also the keyword of a role.
-    pub const WORDS: [(&'static str, &'static str); 3] = [
+    pub const KEYWORDS: [(&'static str, &'static str); 3] = [
         ("measured", "The report measured its figure."),
         ("predicted", "The report predicts its figure."),
         ("derived", "The report calculated its figure from other figures."),
     ];
+
+    /// The released name of [`Self::KEYWORDS`].
+    #[doc(hidden)]
+    pub const WORDS: [(&'static str, &'static str); 3] = Self::KEYWORDS;
     const ALL: [Provenance; 3] = [Provenance::Measured, Provenance::Predicted, Provenance::Derived];
 
     /// The provenance's keyword in a scenario file.
+    pub fn keyword(self) -> &'static str {
+        Provenance::KEYWORDS[self as usize].0
+    }
+
+    /// The released name of [`Self::keyword`].
+    #[doc(hidden)]
     pub fn word(self) -> &'static str {
-        Provenance::WORDS[self as usize].0
+        self.keyword()
     }
 }
 
 /// The simulated quantity that is compared with the published figure.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Simulated {
+pub enum SimulatedQuantity {
     /// The name of a metric of the scenario's runs, and the published figure.
-    Measure(String, Printed),
+    Measure(String, PublishedValue),
     /// Metrics whose medians must be in the same order as the published figures. Each is a
     /// (scenario, metric) pair, where `None` means this scenario.
-    Order(Vec<(Option<String>, String)>, Printed),
+    Order(Vec<(Option<String>, String)>, PublishedValue),
     /// The effective value of the scenario key with this name.
     Setting(String),
 }
 
 /// One claim: a row of a published report.
 #[derive(Clone, Debug)]
-pub struct Row {
+pub struct ClaimRow {
     /// The report's name.
     pub report: String,
     /// The report's number, or its name if it has no number.
@@ -120,9 +145,9 @@ pub struct Row {
     /// The figure as the report prints it.
     pub value: String,
     /// The simulated quantity that is compared with `value`.
-    pub simulated: Simulated,
+    pub simulated: SimulatedQuantity,
     /// The basis of the simulated figure.
-    pub role: Role,
+    pub role: ClaimRole,
     /// How the report obtained its figure.
     pub provenance: Provenance,
     /// Whether the simulated figure grows with the size of the machine. If so, the figure of a
@@ -135,7 +160,7 @@ pub struct Row {
     pub place: String,
 }
 
-impl Row {
+impl ClaimRow {
     /// The row's full name, as used in `fitted_on`.
     pub fn name(&self) -> String {
         format!("{}: {}", self.report, self.row)
@@ -148,7 +173,7 @@ pub struct Claims {
     /// Each row is evaluated over seeds `0..seeds`.
     pub seeds: u64,
     /// The scenario's `[[claim]]` tables.
-    pub rows: Vec<Row>,
+    pub rows: Vec<ClaimRow>,
     /// The keys in which sibling scenarios may differ from this one.
     pub varies: Vec<String>,
     /// The scenario that this one is a sibling (a variant) of.
@@ -158,34 +183,34 @@ pub struct Claims {
 impl Claims {
     /// Reads the keys `claim_seeds`, `varies` and `sibling_of`, and the `[[claim]]` tables. Must be
     /// called last, because rows refer to the effective settings.
-    pub fn read(r: &mut Reader<'_>, registry: &Registry) -> Claims {
+    pub fn read(r: &mut SettingsReader<'_>, registry: &Registry) -> Claims {
         let effective_len = r.effective.len();
         let known_keys: Vec<String> = r.effective.iter().map(|e| e.key.clone()).collect();
-        let seeds = r.one("", "claim_seeds").map_or(Ok(DEFAULT_SEEDS), |text| {
-            let seeds = text.parse().ok().filter(|n| (1..=SEEDS_MAX).contains(n));
+        let seeds = r.read_scalar("", "claim_seeds").map_or(Ok(DEFAULT_CLAIM_SEEDS), |text| {
+            let seeds = text.parse().ok().filter(|n| (1..=CLAIM_SEEDS_MAX).contains(n));
             seeds.ok_or(format!(
-                "`{text}` is not a valid number of seeds (allowed: 1 to {SEEDS_MAX})"
+                "`{text}` is not a valid number of seeds (allowed: 1 to {CLAIM_SEEDS_MAX})"
             ))
         });
         let seeds = seeds.unwrap_or_else(|why| {
-            r.problem("claim_seeds", why);
-            DEFAULT_SEEDS
+            r.add_problem("claim_seeds", why);
+            DEFAULT_CLAIM_SEEDS
         });
-        let varies = r.many("", "varies");
+        let varies = r.read_list("", "varies");
         for key in varies.iter().filter(|key| !known_keys.contains(key)) {
-            r.problem(
+            r.add_problem(
                 "varies",
-                unknown("effective setting", key, known_keys.iter().map(String::as_str)),
+                unknown_name_error("effective setting", key, known_keys.iter().map(String::as_str)),
             );
         }
-        let sibling_of = r.one("", "sibling_of");
-        let mut rows: Vec<Row> = Vec::new();
-        for i in 0..r.tables("claim") {
-            let Some(row) = read_row(r, registry, &format!("claim.{i}"), &known_keys) else {
+        let sibling_of = r.read_scalar("", "sibling_of");
+        let mut rows: Vec<ClaimRow> = Vec::new();
+        for i in 0..r.declare_and_count_tables("claim") {
+            let Some(row) = read_claim_row(r, registry, &format!("claim.{i}"), &known_keys) else {
                 continue;
             };
             match rows.iter().any(|other| other.name() == row.name()) {
-                true => r.problem(&format!("claim.{i}.row"), "this row appears twice"),
+                true => r.add_problem(&format!("claim.{i}.row"), "this row appears twice"),
                 false => rows.push(row),
             }
         }
@@ -194,58 +219,58 @@ impl Claims {
     }
 }
 
-fn read_row(
-    r: &mut Reader<'_>,
+fn read_claim_row(
+    r: &mut SettingsReader<'_>,
     registry: &Registry,
     section: &str,
     known_keys: &[String],
-) -> Option<Row> {
+) -> Option<ClaimRow> {
     let problems_before = r.problems.len();
     let mut text = |name: &str| {
-        let text = r.one(section, name);
+        let text = r.read_scalar(section, name);
         if text.as_ref().is_none_or(|text| text.trim().is_empty()) {
-            r.problem(&format!("{section}.{name}"), format!("a claim needs `{name}`"));
+            r.add_problem(&format!("{section}.{name}"), format!("a claim needs `{name}`"));
         }
         text.unwrap_or_default()
     };
     let [row, claim, value] = ["row", "claim", "value"].map(&mut text);
     let role = text("role");
     let provenance = text("provenance");
-    let role = parse_keyword(r, section, "role", &role, &Role::ALL, Role::word);
+    let role = parse_keyword(r, section, "role", &role, &ClaimRole::ALL, ClaimRole::keyword);
     let provenance =
-        parse_keyword(r, section, "provenance", &provenance, &Provenance::ALL, Provenance::word);
-    let report_name = r.one(section, "document");
-    let report_name = r.one(section, "report").or(report_name).unwrap_or_default();
+        parse_keyword(r, section, "provenance", &provenance, &Provenance::ALL, Provenance::keyword);
+    let report_name = r.read_scalar(section, "document");
+    let report_name = r.read_scalar(section, "report").or(report_name).unwrap_or_default();
     if report_name.trim().is_empty() {
-        r.problem(&format!("{section}.report"), "a claim needs `report`");
+        r.add_problem(&format!("{section}.report"), "a claim needs `report`");
     }
     let (report, document) = registry.report(&report_name);
     let report = report.to_string();
     let document = document.to_string();
-    let note = r.one(section, "note").unwrap_or_default();
-    let sized = r.one(section, "sized");
+    let note = r.read_scalar(section, "note").unwrap_or_default();
+    let sized = r.read_scalar(section, "sized");
     if sized.as_ref().is_some_and(|sized| !matches!(sized.as_str(), "true" | "false")) {
-        r.problem(&format!("{section}.sized"), "expected true or false");
+        r.add_problem(&format!("{section}.sized"), "expected true or false");
     }
     let sized = sized.as_deref() == Some("true");
-    let simulated = read_simulated(r, registry, section, &value, known_keys);
+    let simulated = read_simulated_quantity(r, registry, section, &value, known_keys);
     let place = r.doc.get(&format!("{section}.row")).map(|item| item.place.clone());
     let role = role?;
     let provenance = provenance?;
     let simulated = simulated?;
-    let is_setting = matches!(simulated, Simulated::Setting(_));
-    if is_setting != (role == Role::Input) {
-        r.problem(
+    let is_setting = matches!(simulated, SimulatedQuantity::Setting(_));
+    if is_setting != (role == ClaimRole::Input) {
+        r.add_problem(
             &format!("{section}.role"),
             "a claim has a `setting` if and only if its role is `input`",
         );
     }
-    if role == Role::Contradicted && note.trim().is_empty() {
+    if role == ClaimRole::Contradicted && note.trim().is_empty() {
         let why = "a `contradicted` claim needs a `note` that cites the contradicting source";
-        r.problem(&format!("{section}.role"), why);
+        r.add_problem(&format!("{section}.role"), why);
     }
     let place = place.unwrap_or_default();
-    let row = Row {
+    let row = ClaimRow {
         report,
         document,
         row,
@@ -262,7 +287,7 @@ fn read_row(
 }
 
 fn parse_keyword<T: Copy>(
-    r: &mut Reader<'_>,
+    r: &mut SettingsReader<'_>,
     section: &str,
     name: &str,
     text: &str,
@@ -272,43 +297,47 @@ fn parse_keyword<T: Copy>(
     let found = all.iter().copied().find(|one| show(*one) == text);
     if found.is_none() && !text.is_empty() {
         let keywords: Vec<&str> = all.iter().map(|one| show(*one)).collect();
-        let hint = match nearest(text, keywords.iter().copied()) {
+        let hint = match suggest_spelling(text, keywords.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("expected one of {}", keywords.join(", ")),
         };
-        r.problem(&format!("{section}.{name}"), format!("no {name} `{text}`; {hint}"));
+        r.add_problem(&format!("{section}.{name}"), format!("no {name} `{text}`; {hint}"));
     }
     found
 }
 
 /// Reads exactly one of `measure`, `order` and `setting`. For the first two, also parses the
 /// published figures.
-fn read_simulated(
-    r: &mut Reader<'_>,
+fn read_simulated_quantity(
+    r: &mut SettingsReader<'_>,
     registry: &Registry,
     section: &str,
     value: &str,
     known_keys: &[String],
-) -> Option<Simulated> {
-    let measure = r.one(section, "measure");
-    let setting = r.one(section, "setting");
-    let order = r.many(section, "order");
+) -> Option<SimulatedQuantity> {
+    let measure = r.read_scalar(section, "measure");
+    let setting = r.read_scalar(section, "setting");
+    let order = r.read_list(section, "order");
     let given = [measure.is_some(), setting.is_some(), !order.is_empty()];
     if given.iter().filter(|given| **given).count() != 1 {
-        r.problem(section, "a claim needs exactly one of `measure`, `order` and `setting`");
+        r.add_problem(section, "a claim needs exactly one of `measure`, `order` and `setting`");
         return None;
     }
     if let Some(key) = setting {
         if !known_keys.contains(&key) {
-            let why = unknown("effective setting", &key, known_keys.iter().map(String::as_str));
-            r.problem(&format!("{section}.setting"), why);
+            let why = unknown_name_error(
+                "effective setting",
+                &key,
+                known_keys.iter().map(String::as_str),
+            );
+            r.add_problem(&format!("{section}.setting"), why);
         }
-        return Some(Simulated::Setting(key));
+        return Some(SimulatedQuantity::Setting(key));
     }
-    let printed = match Printed::parse(value) {
+    let printed = match PublishedValue::parse(value) {
         Ok(printed) => printed,
         Err(why) => {
-            r.problem(&format!("{section}.value"), why);
+            r.add_problem(&format!("{section}.value"), why);
             return None;
         }
     };
@@ -322,30 +351,38 @@ fn read_simulated(
         };
         // Metric names cannot be validated if the registry lists none.
         if !registry.measures.is_empty() && !known_metrics().any(|known_keys| known_keys == name) {
-            r.problem(&key, unknown("metric", name, known_metrics()));
+            r.add_problem(&key, unknown_name_error("metric", name, known_metrics()));
         }
         metrics.push((scenario, name.to_string()));
     }
     match (&printed, measure) {
-        (Printed::Order(figures), None) if figures.len() == metrics.len() => {
-            Some(Simulated::Order(metrics, printed))
+        (PublishedValue::Order(figures), None) if figures.len() == metrics.len() => {
+            Some(SimulatedQuantity::Order(metrics, printed))
         }
-        (Printed::Order(figures), None) => {
+        (PublishedValue::Order(figures), None) => {
             let have = figures.len();
             let want = metrics.len();
-            r.problem(
+            r.add_problem(
                 &format!("{section}.value"),
                 format!("`value` has {have} figures, but `order` has {want}"),
             );
             None
         }
-        (Printed::Order(_), Some(_)) | (_, None) => {
-            r.problem(
+        (PublishedValue::Order(_), Some(_)) | (_, None) => {
+            r.add_problem(
                 &format!("{section}.value"),
                 "`order = [..]` needs a value of the form `A -> B`, and such a value needs `order`",
             );
             None
         }
-        (_, Some(measure)) => Some(Simulated::Measure(measure, printed)),
+        (_, Some(measure)) => Some(SimulatedQuantity::Measure(measure, printed)),
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ClaimRole as Role;
+#[doc(hidden)]
+pub use self::ClaimRow as Row;
+#[doc(hidden)]
+pub use self::SimulatedQuantity as Simulated;

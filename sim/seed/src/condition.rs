@@ -8,10 +8,10 @@ use std::cmp::Ordering::{self, Equal, Greater, Less};
 
 use host::unit::{parse_duration, parse_size};
 
-use crate::check::{Measure, Unit};
+use crate::check::{Measure, MetricUnit};
 
 /// The comparison operators, longest first, and the orderings that satisfy each.
-const OPERATORS: [(&str, &[Ordering]); 5] = [
+const COMPARISON_OPERATORS: [(&str, &[Ordering]); 5] = [
     (">=", &[Greater, Equal]),
     ("<=", &[Less, Equal]),
     ("==", &[Equal]),
@@ -20,18 +20,22 @@ const OPERATORS: [(&str, &[Ordering]); 5] = [
 ];
 
 /// A parsed `METRIC OPERATOR VALUE` expression.
-pub(crate) struct Condition<'a> {
+pub(crate) struct MetricCondition<'a> {
     pub metric: &'a str,
-    accepted: &'static [Ordering],
-    value: &'a str,
+    accepted_orderings: &'static [Ordering],
+    threshold: &'a str,
 }
 
-impl Condition<'_> {
+impl MetricCondition<'_> {
     /// Parses a condition. Returns `None` if the text contains no comparison operator.
-    pub fn parse(text: &str) -> Option<Condition<'_>> {
-        OPERATORS.into_iter().find_map(|(operator, accepted)| {
+    pub fn parse(text: &str) -> Option<MetricCondition<'_>> {
+        COMPARISON_OPERATORS.into_iter().find_map(|(operator, accepted_orderings)| {
             let (metric, value) = text.split_once(operator)?;
-            Some(Condition { metric: metric.trim(), accepted, value: value.trim() })
+            Some(MetricCondition {
+                metric: metric.trim(),
+                accepted_orderings,
+                threshold: value.trim(),
+            })
         })
     }
 
@@ -41,25 +45,25 @@ impl Condition<'_> {
         let Some(metric) = metrics.iter().find(|m| m.name == self.metric) else {
             return Ok(false);
         };
-        let Some(value) = parse_quantity(self.value, metric.unit) else {
-            let value = self.value;
-            let unit = metric.unit.word();
+        let Some(value) = parse_quantity(self.threshold, metric.unit) else {
+            let value = self.threshold;
+            let unit = metric.unit.as_str();
             return Err(format!(
                 "`{value}` is not a valid value in {unit}; times and sizes need a unit suffix"
             ));
         };
-        Ok(self.accepted.contains(&metric.value.cmp(&value)))
+        Ok(self.accepted_orderings.contains(&metric.value.cmp(&value)))
     }
 
     /// Rejects a value that is not valid for any metric.
     pub fn validate(&self) -> Result<(), String> {
-        validate_quantity(self.value)
+        validate_quantity(self.threshold)
     }
 }
 
 /// Rejects a value that is not valid for any metric.
 pub(crate) fn validate_quantity(value: &str) -> Result<(), String> {
-    let units = [Unit::Time, Unit::Bytes, Unit::Count, Unit::Ratio];
+    let units = [MetricUnit::Time, MetricUnit::Bytes, MetricUnit::Count, MetricUnit::Ratio];
     match units.iter().any(|unit| parse_quantity(value, *unit).is_some()) {
         true => Ok(()),
         false => Err(format!("`{value}` is neither a number nor a quantity")),
@@ -67,13 +71,13 @@ pub(crate) fn validate_quantity(value: &str) -> Result<(), String> {
 }
 
 /// Parses a value into the integer representation that metrics of `unit` use.
-pub(crate) fn parse_quantity(value: &str, unit: Unit) -> Option<u64> {
+pub(crate) fn parse_quantity(value: &str, unit: MetricUnit) -> Option<u64> {
     match unit {
-        Unit::Time => parse_duration(value).ok().map(host::unit::nanos),
-        Unit::Bytes => parse_size(value).ok().map(|s| s.0),
-        Unit::Count => value.parse().ok(),
-        Unit::Rate => value.parse::<u64>().ok().and_then(|n| n.checked_mul(1000)),
-        Unit::Ratio => parse_thousandths(value),
+        MetricUnit::Time => parse_duration(value).ok().map(host::unit::nanos),
+        MetricUnit::Bytes => parse_size(value).ok().map(|s| s.0),
+        MetricUnit::Count => value.parse().ok(),
+        MetricUnit::Rate => value.parse::<u64>().ok().and_then(|n| n.checked_mul(1000)),
+        MetricUnit::Ratio => parse_thousandths(value),
     }
 }
 
@@ -94,8 +98,8 @@ mod tests {
 
     #[test]
     fn each_operator_compares_correctly() {
-        let metrics = [Measure { name: "write_p99", value: 100_000_000, unit: Unit::Time }];
-        let holds = |text| Condition::parse(text).unwrap().holds(&metrics);
+        let metrics = [Measure { name: "write_p99", value: 100_000_000, unit: MetricUnit::Time }];
+        let holds = |text| MetricCondition::parse(text).unwrap().holds(&metrics);
         for text in ["write_p99 >= 100ms", "write_p99>99ms", "write_p99 == 0.1s", "write_p99 < 1s"]
         {
             assert_eq!(holds(text), Ok(true), "{text}");
@@ -104,6 +108,6 @@ mod tests {
             assert_eq!(holds(text), Ok(false), "{text}");
         }
         assert!(holds("write_p99 > 100").unwrap_err().contains("not a valid value in ms"));
-        assert!(Condition::parse("1s..2s").is_none());
+        assert!(MetricCondition::parse("1s..2s").is_none());
     }
 }

@@ -12,22 +12,22 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::Time;
 
 /// Entries between two checkpoints.
-pub const STRIDE: u64 = 1024;
+pub const ENTRIES_PER_CHECKPOINT: u64 = 1024;
 
 /// A digest under construction.
 #[derive(Debug, Default)]
 pub struct Digest {
-    state: u128,
-    entries: u64,
+    running_hash: u128,
+    entry_count: u64,
     checkpoints: Vec<u128>,
-    buffer: Vec<u8>,
-    window: Range<u64>,
-    recorded: Vec<Entry>,
+    hash_input: Vec<u8>,
+    recorded_range: Range<u64>,
+    recorded_entries: Vec<DigestEntry>,
 }
 
 /// A digest entry in readable form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct DigestEntry {
     /// The entry's index, counted from 0.
     pub number: u64,
     /// Virtual time in nanoseconds.
@@ -42,29 +42,41 @@ pub struct Entry {
 
 impl Digest {
     /// Selects the range of entries whose text is recorded.
+    pub fn set_recorded_range(&mut self, window: Range<u64>) {
+        self.recorded_range = window;
+    }
+
+    /// The released name of [`Self::set_recorded_range`].
+    #[doc(hidden)]
     pub fn keep(&mut self, window: Range<u64>) {
-        self.window = window;
+        self.set_recorded_range(window)
     }
 
     /// Adds one entry, whose bytes `fill` appends to the buffer. Returns whether the entry's text
     /// should be recorded.
     pub fn add(&mut self, fill: impl FnOnce(&mut Vec<u8>)) -> bool {
-        self.buffer.clear();
-        self.buffer.extend_from_slice(&self.state.to_le_bytes());
-        fill(&mut self.buffer);
-        self.state = xxh3_128(&self.buffer);
-        self.entries += 1;
-        if self.entries.is_multiple_of(STRIDE) {
-            self.checkpoints.push(self.state);
+        self.hash_input.clear();
+        self.hash_input.extend_from_slice(&self.running_hash.to_le_bytes());
+        fill(&mut self.hash_input);
+        self.running_hash = xxh3_128(&self.hash_input);
+        self.entry_count += 1;
+        if self.entry_count.is_multiple_of(ENTRIES_PER_CHECKPOINT) {
+            self.checkpoints.push(self.running_hash);
         }
-        self.window.contains(&(self.entries - 1))
+        self.recorded_range.contains(&(self.entry_count - 1))
     }
 
     /// Records the text of the most recently added entry.
     pub fn record_text(&mut self, at: Time, host: &str, text: String) {
-        let number = self.entries - 1;
+        let number = self.entry_count - 1;
         let host = host.to_string();
-        self.recorded.push(Entry { number, at, host, text, state: self.state });
+        self.recorded_entries.push(DigestEntry {
+            number,
+            at,
+            host,
+            text,
+            state: self.running_hash,
+        });
     }
 
     /// The released name of [`Self::record_text`].
@@ -74,18 +86,24 @@ impl Digest {
     }
 
     /// Removes and returns the entries whose text was recorded.
-    pub fn take_entries(&mut self) -> Vec<Entry> {
-        std::mem::take(&mut self.recorded)
+    pub fn take_entries(&mut self) -> Vec<DigestEntry> {
+        std::mem::take(&mut self.recorded_entries)
     }
 
     /// The number of entries added so far.
+    pub fn entry_count(&self) -> u64 {
+        self.entry_count
+    }
+
+    /// The released name of [`Self::entry_count`].
+    #[doc(hidden)]
     pub fn entries(&self) -> u64 {
-        self.entries
+        self.entry_count()
     }
 
     /// The digest as 32 hexadecimal digits.
     pub fn hex(&self) -> String {
-        format!("{:032x}", self.state)
+        format!("{:032x}", self.running_hash)
     }
 
     /// The states after every 1,024th entry.
@@ -98,8 +116,14 @@ impl Digest {
 /// which they differ.
 pub fn first_difference(a: &[u128], b: &[u128]) -> (u64, u64) {
     let same = a.iter().zip(b).take_while(|(x, y)| x == y).count() as u64;
-    (same * STRIDE, (same + 1) * STRIDE)
+    (same * ENTRIES_PER_CHECKPOINT, (same + 1) * ENTRIES_PER_CHECKPOINT)
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::DigestEntry as Entry;
+#[doc(hidden)]
+pub use self::ENTRIES_PER_CHECKPOINT as STRIDE;
 
 #[cfg(test)]
 mod tests {

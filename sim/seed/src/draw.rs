@@ -13,19 +13,19 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The source of all random streams of one run.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Draws {
+pub struct RandomStreams {
     seed: u64,
 }
 
-impl Draws {
+impl RandomStreams {
     /// Creates the random streams of `seed`.
-    pub fn new(seed: u64) -> Draws {
-        Draws { seed }
+    pub fn new(seed: u64) -> RandomStreams {
+        RandomStreams { seed }
     }
 
     /// Returns the streams of branch `number`, which are independent of these.
-    pub fn branch(&self, number: u64) -> Draws {
-        Draws { seed: mix(self.schedule_seed(0) ^ 0x6272_616e_6368, number) }
+    pub fn branch(&self, number: u64) -> RandomStreams {
+        RandomStreams { seed: hash_pair(self.schedule_seed(0) ^ 0x6272_616e_6368, number) }
     }
 
     /// The ChaCha12 key of a stream.
@@ -56,36 +56,46 @@ impl Draws {
 }
 
 /// Hashes two numbers into one, for use as a stream's key.
-pub fn mix(a: u64, b: u64) -> u64 {
+pub fn hash_pair(a: u64, b: u64) -> u64 {
     xxh3_64_with_seed(&a.to_le_bytes(), b)
 }
 
 /// A random stream that is rekeyed every virtual millisecond. A sample depends only on its
 /// millisecond and its ordinal within it.
 #[derive(Debug, Default)]
-pub struct Jitter {
-    current: Option<(u64, Rng)>,
+pub struct JitterStream {
+    current_ms_and_rng: Option<(u64, Rng)>,
 }
 
-impl Jitter {
+impl JitterStream {
     /// Returns the next sample of the millisecond that contains `now_ns`.
-    pub fn draw(&mut self, draws: &Draws, stream: &str, key: u64, now_ns: u64) -> u64 {
+    pub fn sample(&mut self, draws: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
         let ms = now_ns / 1_000_000;
-        match &mut self.current {
+        match &mut self.current_ms_and_rng {
             Some((at, rng)) if *at == ms => rng.bits(),
             _ => {
                 let mut rng = draws.stream(stream, key, ms);
                 let bits = rng.bits();
-                self.current = Some((ms, rng));
+                self.current_ms_and_rng = Some((ms, rng));
                 bits
             }
         }
+    }
+
+    /// The released name of [`Self::sample`].
+    #[doc(hidden)]
+    pub fn draw(&mut self, draws: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
+        self.sample(draws, stream, key, now_ns)
     }
 }
 
 // Released names.
 #[doc(hidden)]
-pub use self::Jitter as Weather;
+pub use self::JitterStream as Weather;
+#[doc(hidden)]
+pub use self::RandomStreams as Draws;
+#[doc(hidden)]
+pub use self::hash_pair as mix;
 
 #[cfg(test)]
 mod tests {
@@ -93,11 +103,14 @@ mod tests {
 
     #[test]
     fn streams_are_deterministic_and_independent() {
-        let draws = Draws::new(7);
+        let draws = RandomStreams::new(7);
         assert_eq!(draws.stream("link", 1, 2).bits(), draws.stream("link", 1, 2).bits());
         assert_ne!(draws.stream("link", 1, 2).bits(), draws.stream("link", 1, 3).bits());
         assert_ne!(draws.stream("link", 1, 2).bits(), draws.stream("disk", 1, 2).bits());
-        assert_ne!(Draws::new(8).stream("link", 1, 2).bits(), draws.stream("link", 1, 2).bits());
+        assert_ne!(
+            RandomStreams::new(8).stream("link", 1, 2).bits(),
+            draws.stream("link", 1, 2).bits()
+        );
         assert_ne!(draws.schedule_seed(0), draws.schedule_seed(1));
         assert_ne!(draws.branch(1).stream("link", 1, 2).bits(), draws.stream("link", 1, 2).bits());
         assert_ne!(draws.branch(1).seed, draws.branch(2).seed);
@@ -105,13 +118,16 @@ mod tests {
 
     #[test]
     fn samples_in_one_millisecond_do_not_shift_the_next() {
-        let draws = Draws::new(7);
-        let mut few = Jitter::default();
-        let mut many = Jitter::default();
-        few.draw(&draws, "link", 1, 10);
+        let draws = RandomStreams::new(7);
+        let mut few = JitterStream::default();
+        let mut many = JitterStream::default();
+        few.sample(&draws, "link", 1, 10);
         for _ in 0..5 {
-            many.draw(&draws, "link", 1, 10);
+            many.sample(&draws, "link", 1, 10);
         }
-        assert_eq!(few.draw(&draws, "link", 1, 1_000_000), many.draw(&draws, "link", 1, 1_000_000));
+        assert_eq!(
+            few.sample(&draws, "link", 1, 1_000_000),
+            many.sample(&draws, "link", 1, 1_000_000)
+        );
     }
 }

@@ -24,16 +24,16 @@ use crate::check::FinalFault;
 use crate::event::KernelEvent;
 use crate::fault::Fault;
 use crate::observe::RunObservers;
-use crate::outcome::{Class, Violation};
-use crate::panics::contained;
-use crate::plan::{Drawn, Fired, Mask};
+use crate::outcome::{FailureClass, Violation};
+use crate::panics::catch_node_panic;
+use crate::plan::{FiredFault, Mask, PlannedFault};
 use crate::registry::{Boot, Params};
-use crate::shared::Shared;
-use crate::task::spawn;
+use crate::shared::RunHandle;
+use crate::task::spawn_task;
 use crate::unsupported;
-use crate::workload::Load;
-use crate::world::{EngineEvent, ScheduledEvent, Snapshot};
-use stall::Stall;
+use crate::workload::WorkloadRun;
+use crate::world::{EngineEvent, ScheduledEvent, WorldSnapshot};
+use stall::SuspectedDeadlock;
 
 /// How often `eventually` checks are polled.
 const LIVENESS_POLL_NS: Time = 50_000_000;
@@ -43,184 +43,186 @@ const CONDITION_POLL_NS: Time = 50_000_000;
 /// The time limit for workloads with `before`.
 const PREPARE_TIMEOUT_NS: Time = 3_600_000_000_000;
 /// How long all nodes stay down after the final fault.
-const DOWNTIME_NS: Time = 500_000_000;
+const FINAL_FAULT_DOWNTIME_NS: Time = 500_000_000;
 /// How long the run must be idle to count as stalled. A woken task runs within this time, but the
 /// engine may be polled again first.
 const STALL_GRACE_NS: Time = 1_000_000;
 /// The number of engine events between two checks of the run's memory use.
-const MEMORY_CHECK_STRIDE: u64 = 256;
+const EVENTS_PER_MEMORY_CHECK: u64 = 256;
 
 /// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
 pub(crate) enum PlanEntry {
-    Sampled(Drawn),
-    Replayed(Fired),
+    Sampled(PlannedFault),
+    Replayed(FiredFault),
 }
 
 /// Builds the node again with some of its settings overridden.
-pub(crate) type Reconfigure = Box<dyn Fn(&Params) -> Result<Boot, String> + Send>;
+pub(crate) type ReconfigureNodeFn = Box<dyn Fn(&Params) -> Result<Boot, String> + Send>;
 
 /// The engine's configuration for one run.
-pub(crate) struct Setup {
-    pub boot: Boot,
-    pub reconfigure: Reconfigure,
-    pub workloads: Vec<(Arc<dyn Load>, u64)>,
+pub(crate) struct EngineConfig {
+    pub boot_node: Boot,
+    pub reconfigure_node: ReconfigureNodeFn,
+    pub client_workloads: Vec<(Arc<dyn WorkloadRun>, u64)>,
     /// The numbers of the clients whose workload has `before` and runs in the prepare phase.
-    pub prepare_clients: BTreeSet<usize>,
-    pub plan: Vec<(PlanEntry, Arc<dyn Fault>)>,
-    pub boot_ns: Time,
-    pub duration_ns: Time,
+    pub prepare_phase_clients: BTreeSet<usize>,
+    pub fault_plan: Vec<(PlanEntry, Arc<dyn Fault>)>,
+    pub boot_phase_ns: Time,
+    pub load_phase_ns: Time,
     /// How long clients keep running after the heal.
-    pub recovery_ns: Time,
-    pub settle_ns: Time,
+    pub recovery_phase_ns: Time,
+    pub settle_phase_ns: Time,
     /// The name of the check that needs a read-back after the final fault. `None` skips both.
     pub read_back_check: Option<String>,
     pub final_fault: FinalFault,
-    pub mask: Arc<Mask>,
+    pub operation_mask: Arc<Mask>,
     /// `limits.polls` and `limits.memory`.
     pub polls_max: u64,
-    pub bytes_max: u64,
-    pub until: Option<Time>,
-    /// The branch point, if any. Plan entries from index `fork_from` on are armed only at that
+    pub memory_bytes_max: u64,
+    pub stop_at: Option<Time>,
+    /// The branch point, if any. Plan entries from index `first_branch_entry` on are armed only at that
     /// point.
-    pub fork: Option<Branch>,
-    pub fork_from: usize,
+    pub branch: Option<Branch>,
+    pub first_branch_entry: usize,
     /// When to take a snapshot of the world's state and end the run. `Time::MAX` means at the run's
     /// natural end.
     pub snapshot_at: Option<Time>,
-    pub audience: RunObservers,
+    pub observers: RunObservers,
 }
 
 /// The engine's part of a run's result.
 #[derive(Default)]
-pub(crate) struct Report {
-    pub fired: Vec<(usize, Fired)>,
+pub(crate) struct EngineReport {
+    pub fired_faults: Vec<(usize, FiredFault)>,
     /// The plan entries whose target hosts were all down when they fired.
     pub fired_on_down_hosts: BTreeSet<usize>,
-    pub class: Option<Class>,
-    pub snapshot: Option<Snapshot>,
+    pub failure_class: Option<FailureClass>,
+    pub snapshot: Option<WorldSnapshot>,
     /// An error in the scenario that was found during the run. If set, the run has no verdict.
     pub scenario_error: Option<String>,
     /// The first time that clients waited and nothing was scheduled.
-    pub stall: Option<Stall>,
+    pub stall: Option<SuspectedDeadlock>,
     /// Whether the run went through all of its phases.
-    pub completed: bool,
+    pub completed_all_phases: bool,
     /// The reasons why workloads of a completed run tested nothing.
-    pub untested: Vec<String>,
+    pub untested_reasons: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum RunPhase {
     Boot,
     Prepare {
-        until: Time,
+        deadline: Time,
     },
     Load {
-        until: Time,
+        deadline: Time,
     },
     /// All faults are healed, but clients are still running.
     Recovery {
-        until: Time,
+        deadline: Time,
     },
     Settle {
-        from: Time,
-        until: Time,
+        started_at: Time,
+        deadline: Time,
     },
     Downtime {
-        until: Time,
+        deadline: Time,
     },
     Reboot {
-        until: Time,
+        deadline: Time,
     },
     ReadBack {
-        until: Time,
+        deadline: Time,
     },
-    Over,
+    Finished,
 }
 
 pub(crate) struct Engine {
-    shared: Shared,
-    setup: Setup,
-    stage: Stage,
-    phase: &'static str,
+    shared: RunHandle,
+    config: EngineConfig,
+    phase: RunPhase,
+    phase_name: &'static str,
     /// When the load phase began.
-    load_start: Time,
+    load_started_at: Time,
     /// The number of entries in the original plan. Entries for each firing of a repeating fault are
     /// appended after them.
-    plan_len: usize,
-    armed: std::ops::Range<usize>,
-    active: Vec<(usize, Vec<usize>)>,
-    client_tasks: Vec<u64>,
-    report: Report,
+    original_plan_len: usize,
+    armed_plan_entries: std::ops::Range<usize>,
+    active_faults: Vec<(usize, Vec<usize>)>,
+    client_task_ids: Vec<u64>,
+    report: EngineReport,
     events_handled: u64,
-    idle_since: Option<(Time, u64)>,
+    idle_since_and_polls: Option<(Time, u64)>,
     /// The earliest time of the next evaluation of metric conditions. No timer is set for it,
     /// because a replay has no conditions.
     next_condition_check: Time,
 }
 
 impl Engine {
-    pub fn new(shared: Shared, setup: Setup) -> Engine {
+    pub fn new(shared: RunHandle, config: EngineConfig) -> Engine {
         {
             let mut world = shared.world();
-            for host in world.env.hosts.nodes() {
-                world.boot(host);
+            for host in world.env.hosts.node_indices() {
+                world.boot_host(host);
             }
-            let at = setup.boot_ns;
-            world.env.scheduler.schedule(at, EngineEvent::Phase);
-            if let Some(branch) = setup.fork {
-                world.env.scheduler.schedule(branch.at, EngineEvent::Fork);
+            let at = config.boot_phase_ns;
+            world.env.scheduler.schedule(at, EngineEvent::AdvancePhase);
+            if let Some(branch) = config.branch {
+                world.env.scheduler.schedule(branch.at, EngineEvent::BranchRng);
             }
-            if let Some(at) = setup.snapshot_at.filter(|at| *at < Time::MAX) {
+            if let Some(at) = config.snapshot_at.filter(|at| *at < Time::MAX) {
                 world.env.scheduler.schedule(at, EngineEvent::Snapshot);
             }
-            world.env.scheduler.schedule(0, EngineEvent::Phase);
-            if let Some(at) = setup.until {
-                world.env.scheduler.schedule(at, EngineEvent::Phase);
+            world.env.scheduler.schedule(0, EngineEvent::AdvancePhase);
+            if let Some(at) = config.stop_at {
+                world.env.scheduler.schedule(at, EngineEvent::AdvancePhase);
             }
             world.env.scheduler.enable_alarms();
         }
-        let armed = 0..setup.fork_from;
-        let planned = setup.plan.len();
+        let armed_plan_entries = 0..config.first_branch_entry;
+        let planned = config.fault_plan.len();
         Engine {
             shared,
-            setup,
-            stage: Stage::Boot,
-            phase: "boot",
-            load_start: 0,
-            plan_len: planned,
-            armed,
-            active: Vec::new(),
-            client_tasks: Vec::new(),
-            report: Report::default(),
+            config,
+            phase: RunPhase::Boot,
+            phase_name: "boot",
+            load_started_at: 0,
+            original_plan_len: planned,
+            armed_plan_entries,
+            active_faults: Vec::new(),
+            client_task_ids: Vec::new(),
+            report: EngineReport::default(),
             events_handled: 0,
-            idle_since: None,
+            idle_since_and_polls: None,
             next_condition_check: Time::MAX,
         }
     }
 
-    fn handle(&mut self, at: Time, due: ScheduledEvent) {
+    fn handle_event(&mut self, at: Time, due: ScheduledEvent) {
         let Some(event) = self.shared.world().dispatch(due) else { return };
         match event {
-            EngineEvent::Boot { host } => self.boot(host),
-            EngineEvent::Panicked { host, text, .. } if unsupported::is_reported_by(&text) => {
+            EngineEvent::Boot { host } => self.boot_node(host),
+            EngineEvent::Panicked { host, message: text, .. }
+                if unsupported::is_unsupported_api_panic(&text) =>
+            {
                 let name = self.shared.world().env.hosts[host].name().to_string();
-                self.abort(format!("{name}: {text}"));
+                self.abort_with_scenario_error(format!("{name}: {text}"));
             }
-            EngineEvent::Panicked { host, boot, text } => {
+            EngineEvent::Panicked { host, boot, message: text } => {
                 self.shared.world().on_panic(host, boot, text)
             }
-            EngineEvent::Fire { plan_entry, trigger_host: event_host } => {
-                self.fire(at, plan_entry, event_host)
+            EngineEvent::FaultBegin { plan_entry, trigger_host: event_host } => {
+                self.fire_fault(at, plan_entry, event_host)
             }
-            EngineEvent::FaultAgain { plan_entry, number } => {
-                self.fire_again(at, plan_entry, number)
+            EngineEvent::FaultFollowUp { plan_entry, action_number } => {
+                self.run_fault_follow_up(at, plan_entry, action_number)
             }
             EngineEvent::FaultEnd { plan_entry } => self.end_fault(plan_entry),
-            EngineEvent::Phase => self.step(),
-            EngineEvent::Fork => self.fork(),
+            EngineEvent::AdvancePhase => self.advance_phase_if_done(),
+            EngineEvent::BranchRng => self.switch_to_branch(),
             EngineEvent::Snapshot => {
                 self.take_snapshot();
-                self.stage = Stage::Over;
+                self.phase = RunPhase::Finished;
             }
         }
     }
@@ -230,47 +232,47 @@ impl Engine {
         let world = self.shared.world();
         let history = self.shared.history();
         let last_events = history.last_events.as_ref();
-        let snapshot = world.snapshot(self.phase, last_events.unwrap_or(&Default::default()));
+        let snapshot = world.snapshot(self.phase_name, last_events.unwrap_or(&Default::default()));
         self.report.snapshot = Some(snapshot);
     }
 
     /// Emits the simulator's pending events and drops the futures of discarded tasks.
-    fn flush(&mut self) {
+    fn flush_events_and_discards(&mut self) {
         let (events, discarded) = {
             let mut world = self.shared.world();
             let env = &mut world.env;
-            if env.scheduler.has_discarded() {
-                env.hosts.mark_changed();
-            } else if env.outbox.is_empty() {
+            if env.scheduler.has_discarded_futures() {
+                env.hosts.request_madsim_sync();
+            } else if env.event_outbox.is_empty() {
                 return;
             }
-            (env.outbox.take(), env.scheduler.take_discarded())
+            (env.event_outbox.take_all(), env.scheduler.take_discarded_futures())
         };
         for (host, event) in events {
-            self.shared.emit(&mut self.shared.world(), host, &event);
+            self.shared.emit_event(&mut self.shared.world(), host, &event);
         }
         for future in discarded {
             // A node's `Drop` may panic. Its boot has ended anyway.
-            let _ = contained(|| drop(future));
+            let _ = catch_node_panic(|| drop(future));
         }
     }
 
-    fn boot(&mut self, host: usize) {
+    fn boot_node(&mut self, host: usize) {
         let (boot, name, members, changes) = {
             let mut world = self.shared.world();
             let Some(boot) = world.start_process(host) else { return };
             let hosts = &world.env.hosts;
-            let changes = hosts[host].changed_settings().clone();
+            let changes = hosts[host].setting_overrides().clone();
             (boot, hosts[host].name().to_string(), hosts.members(host), changes)
         };
         let start = match changes.is_empty() {
-            true => self.setup.boot.clone(),
-            false => match (self.setup.reconfigure)(&changes) {
+            true => self.config.boot_node.clone(),
+            false => match (self.config.reconfigure_node)(&changes) {
                 Ok(start) => start,
-                Err(why) => return self.abort(format!("{name}: {why}")),
+                Err(why) => return self.abort_with_scenario_error(format!("{name}: {why}")),
             },
         };
-        self.shared.emit(&mut self.shared.world(), host, &KernelEvent::Booted { boot });
+        self.shared.emit_event(&mut self.shared.world(), host, &KernelEvent::Booted { boot });
         let backend = SimBackend::new(self.shared, host, boot, name);
         let shared = self.shared;
         let root = async move {
@@ -281,32 +283,32 @@ impl Engine {
                 .world()
                 .env
                 .scheduler
-                .schedule_in(0, ScheduledEvent::Exited { host, boot, error });
+                .schedule_in(0, ScheduledEvent::NodeExited { host, boot, error });
         };
-        self.spawn_root(host, Box::pin(root));
+        self.spawn_root_task(host, Box::pin(root));
     }
 
     /// Ends the run because of an error in its scenario.
-    fn abort(&mut self, why: String) {
-        (self.report.scenario_error, self.stage) = (Some(why), Stage::Over);
+    fn abort_with_scenario_error(&mut self, why: String) {
+        (self.report.scenario_error, self.phase) = (Some(why), RunPhase::Finished);
     }
 
     /// Fires the planned faults whose metric condition holds, and sets the time of the next
     /// evaluation.
-    fn check_conditions(&mut self, now: Time) {
-        let any_waiting = self.shared.history().check_conditions(&mut self.shared.world());
-        let interval = CONDITION_POLL_NS.max((now - self.load_start) / 100);
+    fn check_metric_conditions(&mut self, now: Time) {
+        let any_waiting = self.shared.history().fire_conditional_faults(&mut self.shared.world());
+        let interval = CONDITION_POLL_NS.max((now - self.load_started_at) / 100);
         self.next_condition_check =
             if any_waiting == Ok(true) { now + interval } else { Time::MAX };
         if let Err(why) = any_waiting {
-            self.abort(why);
+            self.abort_with_scenario_error(why);
         }
     }
 
-    fn spawn_root(&mut self, host: usize, root: host::arm::BoxFuture) -> u64 {
+    fn spawn_root_task(&mut self, host: usize, root: host::arm::BoxFuture) -> u64 {
         let mut world = self.shared.world();
-        let thread = world.cpus.thread(host, "main");
-        spawn(self.shared, &mut world, host, thread, "main", root)
+        let thread = world.cpus.get_or_create_thread(host, "main");
+        spawn_task(self.shared, &mut world, host, thread, "main", root)
     }
 
     /// Detects livelocks, stray panics, exceeded limits and stalls, none of which would end the run
@@ -316,80 +318,86 @@ impl Engine {
         let mut world = shared.world();
         let now = world.now();
         let polls = world.env.stats.totals().polls;
-        let Setup { polls_max, bytes_max, .. } = self.setup;
+        let EngineConfig { polls_max, memory_bytes_max: bytes_max, .. } = self.config;
         let mut failure = None;
         if let Some(text) = world.env.status.take_livelock() {
-            failure = Some((Class::Livelock, text));
+            failure = Some((FailureClass::Livelock, text));
         } else if let Some(text) = world.env.status.take_panic() {
-            failure = Some((Class::Panic, text));
+            failure = Some((FailureClass::Panic, text));
         } else if polls > polls_max {
             failure = Some((
-                Class::Time,
+                FailureClass::Time,
                 format!("more than {polls_max} polls; the limit is `limits.polls`"),
             ));
-        } else if self.events_handled.is_multiple_of(MEMORY_CHECK_STRIDE)
-            && world.bytes_held() > bytes_max
+        } else if self.events_handled.is_multiple_of(EVENTS_PER_MEMORY_CHECK)
+            && world.memory_usage_bytes() > bytes_max
         {
             let text = format!(
                 "the run holds {} bytes; `limits.memory` allows {bytes_max}",
-                world.bytes_held()
+                world.memory_usage_bytes()
             );
-            failure = Some((Class::Memory, text));
+            failure = Some((FailureClass::Memory, text));
         } else if world.env.scheduler.is_idle()
-            && self.active.is_empty()
-            && world.progress.clients_left() > 0
+            && self.active_faults.is_empty()
+            && world.progress.unfinished_clients() > 0
         {
-            match self.idle_since {
+            match self.idle_since_and_polls {
                 Some((since, polls_before))
                     if polls_before == polls && now >= since + STALL_GRACE_NS =>
                 {
-                    let record = || Stall::record(&world, &shared.history(), self.report.class);
+                    let record = || {
+                        SuspectedDeadlock::capture(
+                            &world,
+                            &shared.history(),
+                            self.report.failure_class,
+                        )
+                    };
                     self.report.stall.get_or_insert_with(record);
                 }
                 Some((_, polls_before)) if polls_before == polls => {}
                 _ => {
-                    self.idle_since = Some((now, polls));
-                    world.env.scheduler.schedule(now + STALL_GRACE_NS, EngineEvent::Phase);
+                    self.idle_since_and_polls = Some((now, polls));
+                    world.env.scheduler.schedule(now + STALL_GRACE_NS, EngineEvent::AdvancePhase);
                 }
             }
         } else {
-            self.idle_since = None;
+            self.idle_since_and_polls = None;
         }
         drop(world);
         if let Some((class, text)) = failure {
             // An earlier liveness failure still determines the class.
-            self.report.class.get_or_insert(class);
+            self.report.failure_class.get_or_insert(class);
             let violation =
                 Violation { check: "kernel".into(), at_ns: now, hosts: Vec::new(), text };
             self.shared.history().violations.push(violation);
-            self.stage = Stage::Over;
+            self.phase = RunPhase::Finished;
         }
     }
 
     /// Handles all due events. Returns the report if the run has ended.
-    pub fn poll(&mut self) -> Option<Box<Report>> {
+    pub fn poll(&mut self) -> Option<Box<EngineReport>> {
         loop {
-            let due = self.shared.world().env.scheduler.pop_due();
+            let due = self.shared.world().env.scheduler.pop_due_event();
             let idle = due.is_none();
             if let Some((at, due)) = due {
                 self.events_handled += 1;
-                if let Some(reached_ns) = &self.setup.audience.reached_ns {
+                if let Some(reached_ns) = &self.config.observers.reached_ns {
                     reached_ns.store(at, Ordering::Relaxed);
                 }
-                self.handle(at, due);
+                self.handle_event(at, due);
                 if at >= self.next_condition_check {
-                    self.check_conditions(at);
+                    self.check_metric_conditions(at);
                 }
             }
-            self.flush();
+            self.flush_events_and_discards();
             self.run_watchdog();
-            if self.stage == Stage::Over {
-                if self.setup.snapshot_at == Some(Time::MAX) {
+            if self.phase == RunPhase::Finished {
+                if self.config.snapshot_at == Some(Time::MAX) {
                     self.take_snapshot();
                 }
                 return Some(Box::new(std::mem::take(&mut self.report)));
             }
-            if idle && self.shared.world().env.outbox.is_empty() {
+            if idle && self.shared.world().env.event_outbox.is_empty() {
                 return None;
             }
         }

@@ -2,13 +2,13 @@
 //! requests and responses. Checks see these alongside the nodes' own events. A trigger can wait for
 //! any of them by name.
 
-use host::{DigestWriter, Event, Role, Weight};
+use host::{DigestWriter, Event, EventWeight, Role};
 
 use crate::Time;
 
 /// The times of a run's phase changes. Each is `None` until it has happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Instants {
+pub struct PhaseTimes {
     /// When the load phase began.
     pub load_began: Option<Time>,
     /// When all faults were healed.
@@ -130,15 +130,15 @@ impl Event for KernelEvent {
             KernelEvent::Phase { name } => name.to_string(),
             KernelEvent::Booted { boot } => format!("boot {boot}"),
             KernelEvent::Crashed { tasks } => {
-                format!("process died, {} killed", host::human::counted(*tasks, "tasks"))
+                format!("process died, {} killed", host::human::format_count(*tasks, "tasks"))
             }
             KernelEvent::PowerLost { unsynced: 0, names: 0, .. } => {
                 "power lost, no unsynced data".into()
             }
             KernelEvent::PowerLost { unsynced, lost, names } => {
-                let total = host::human::counted(*unsynced, "unsynced bytes");
-                let bytes = format!("{} of {total}", host::human::grouped(*lost));
-                let changes = host::human::counted(*names, "directory changes");
+                let total = host::human::format_count(*unsynced, "unsynced bytes");
+                let bytes = format!("{} of {total}", host::human::format_thousands(*lost));
+                let changes = host::human::format_count(*names, "directory changes");
                 let changes = format!("{changes} (directory not fsynced)");
                 let dropped = match (unsynced, names) {
                     (0, _) => changes,
@@ -155,17 +155,17 @@ impl Event for KernelEvent {
             KernelEvent::Panicked { text } => format!("panic: {text}"),
             KernelEvent::Paused => "process paused".into(),
             KernelEvent::Resumed { ns } => {
-                format!("process resumed after {} ms", host::unit::millis(*ns))
+                format!("process resumed after {} ms", host::unit::show_millis(*ns))
             }
             KernelEvent::Collected { full, live, garbage, ns } => {
                 let which = if *full { "" } else { "young " };
-                let ms = host::unit::millis(*ns);
-                let garbage = host::human::bytes(*garbage);
-                let live = host::human::bytes(*live);
+                let ms = host::unit::show_millis(*ns);
+                let garbage = host::human::format_bytes(*garbage);
+                let live = host::human::format_bytes(*live);
                 format!("{which}garbage collection took {ms} ms, {garbage} freed, {live} live")
             }
             KernelEvent::OutOfMemory { held } => {
-                format!("process killed, out of memory at {}", host::human::bytes(*held))
+                format!("process killed, out of memory at {}", host::human::format_bytes(*held))
             }
             KernelEvent::LinkCut { to_name, .. } => format!("no longer reaches {to_name}"),
             KernelEvent::LinkHealed { to_name, .. } => format!("reaches {to_name} again"),
@@ -177,11 +177,11 @@ impl Event for KernelEvent {
             }
             KernelEvent::DiskStalled => "disk stalls".into(),
             KernelEvent::DiskGoesOn { ns } => {
-                format!("disk resumes after {} ms", host::unit::millis(*ns))
+                format!("disk resumes after {} ms", host::unit::show_millis(*ns))
             }
             KernelEvent::DiskHarmed { ranges, damaged } => {
                 let how = if *damaged { "corruption" } else { "loss" };
-                let ranges = host::human::counted(*ranges, "file ranges");
+                let ranges = host::human::format_count(*ranges, "file ranges");
                 format!("{how} of durable data becomes visible, in {ranges}")
             }
             KernelEvent::Fault { kind, text } => format!("{kind} {text}"),
@@ -216,16 +216,16 @@ impl Event for KernelEvent {
         };
     }
 
-    fn weight(&self) -> Weight {
+    fn weight(&self) -> EventWeight {
         match self {
             KernelEvent::LinkCut { .. }
             | KernelEvent::LinkHealed { .. }
             | KernelEvent::LinkForgot { .. }
-            | KernelEvent::LinkRemembers { .. } => Weight::Detail,
+            | KernelEvent::LinkRemembers { .. } => EventWeight::Detail,
             KernelEvent::Booted { boot: 1 } | KernelEvent::Collected { full: false, .. } => {
-                Weight::Fine
+                EventWeight::Fine
             }
-            _ => Weight::Story,
+            _ => EventWeight::Story,
         }
     }
 
@@ -244,7 +244,7 @@ impl Event for KernelEvent {
 
 /// The outcome of a client operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OpEnd {
+pub enum OpOutcome {
     /// The operation was acknowledged.
     Ok,
     /// The operation definitely did not take effect.
@@ -264,7 +264,7 @@ pub enum ClientEvent {
     Expects { client: u64, op: u64, version: u64 },
     /// An operation completed. `version` is the server's sequence number for writes to this key, or
     /// 0 if unknown.
-    Returned { client: u64, op: u64, end: OpEnd, version: u64, value: u64 },
+    Returned { client: u64, op: u64, end: OpOutcome, version: u64, value: u64 },
     /// A pending operation read (version, value) at a key. A range read emits one event for each
     /// key that it covers.
     Read { client: u64, op: u64, key: String, found: Option<(u64, u64)> },
@@ -289,9 +289,9 @@ impl Event for ClientEvent {
         match self {
             ClientEvent::Invoked { .. } => "op_invoked",
             ClientEvent::Expects { .. } => "op_expects",
-            ClientEvent::Returned { end: OpEnd::Ok, .. } => "op_ok",
-            ClientEvent::Returned { end: OpEnd::Fail, .. } => "op_fail",
-            ClientEvent::Returned { end: OpEnd::Unknown, .. } => "op_unknown",
+            ClientEvent::Returned { end: OpOutcome::Ok, .. } => "op_ok",
+            ClientEvent::Returned { end: OpOutcome::Fail, .. } => "op_fail",
+            ClientEvent::Returned { end: OpOutcome::Unknown, .. } => "op_unknown",
             ClientEvent::Read { .. } => "op_read",
             ClientEvent::ReadBack { .. } => "read_back",
             ClientEvent::ReadBackFailed { .. } => "read_back_failed",
@@ -305,9 +305,9 @@ impl Event for ClientEvent {
                 format!("op {op}: expects version {version}")
             }
             ClientEvent::Returned { op, end, version, .. } => match end {
-                OpEnd::Ok => format!("op {op}: ok, version {version}"),
-                OpEnd::Fail => format!("op {op}: failed"),
-                OpEnd::Unknown => format!("op {op}: outcome unknown"),
+                OpOutcome::Ok => format!("op {op}: ok, version {version}"),
+                OpOutcome::Fail => format!("op {op}: failed"),
+                OpOutcome::Unknown => format!("op {op}: outcome unknown"),
             },
             ClientEvent::Read { op, key, found: Some((version, _)), .. } => {
                 format!("op {op}: {key} has version {version}")
@@ -344,11 +344,17 @@ impl Event for ClientEvent {
         };
     }
 
-    fn weight(&self) -> Weight {
+    fn weight(&self) -> EventWeight {
         match self {
-            ClientEvent::ReadBackFailed { .. } => Weight::Story,
-            ClientEvent::ReadBack { found: None, .. } => Weight::Story,
-            _ => Weight::Fine,
+            ClientEvent::ReadBackFailed { .. } => EventWeight::Story,
+            ClientEvent::ReadBack { found: None, .. } => EventWeight::Story,
+            _ => EventWeight::Fine,
         }
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::OpOutcome as OpEnd;
+#[doc(hidden)]
+pub use self::PhaseTimes as Instants;

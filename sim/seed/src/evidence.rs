@@ -1,6 +1,6 @@
 //! The evidence for a verdict: how much was checked, what could not be checked, and the operations
 //! behind a violation. Each check and workload reports its part after the run, and
-//! [`crate::run::examine`] merges the parts.
+//! [`crate::run::run_with_evidence`] merges the parts.
 //!
 //! Evidence is derived from events that are already in the digest, so it is not part of the digest.
 
@@ -11,66 +11,70 @@ use crate::Time;
 /// What one check, or all checks of a run, examined.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Evidence {
+pub struct CheckEvidence {
     /// How much was checked, in the order in which it is printed.
-    pub counts: Vec<Count>,
+    pub checked_counts: Vec<EvidenceCount>,
     /// Reasons why a pass would prove nothing. Any entry makes the run `vacuous`.
-    pub gaps: Vec<String>,
+    pub vacuity_reasons: Vec<String>,
     /// Checks that saw none of the events that they test, for example a Raft invariant on an
     /// external program.
-    pub not_exercised: Vec<String>,
+    pub unexercised_checks: Vec<String>,
     /// A mistake in the test, as opposed to a bug in the system under test.
-    pub mistake: Option<Mistake>,
+    pub test_mistake: Option<TestMistake>,
     /// The client operations that show the first violation, in order of invocation.
-    pub operations: Vec<Operation>,
+    pub violation_operations: Vec<ViolationOperation>,
     /// The clients' history as EDN. Only a run with an observer renders it.
-    pub history: Option<String>,
+    pub history_edn: Option<String>,
 }
 
-impl Evidence {
+impl CheckEvidence {
     /// Adds a count. `what` is a plural noun phrase that follows the number: "writes acknowledged".
-    pub fn count(mut self, count: u64, what: &'static str) -> Evidence {
-        self.counts.push(Count { count, what });
+    pub fn with_count(mut self, count: u64, what: &'static str) -> CheckEvidence {
+        self.checked_counts.push(EvidenceCount { count, what });
         self
     }
 
     /// Adds a reason why the run is vacuous.
-    pub fn gap(mut self, why: impl Into<String>) -> Evidence {
-        self.gaps.push(why.into());
+    pub fn with_vacuity_reason(mut self, why: impl Into<String>) -> CheckEvidence {
+        self.vacuity_reasons.push(why.into());
         self
     }
 
     /// Reports a mistake in the test.
-    pub fn mistake(mut self, kind: MistakeKind, text: impl Into<String>) -> Evidence {
-        self.mistake = Some(Mistake { kind, text: text.into() });
+    pub fn with_test_mistake(
+        mut self,
+        kind: TestMistakeKind,
+        text: impl Into<String>,
+    ) -> CheckEvidence {
+        self.test_mistake = Some(TestMistake { kind, text: text.into() });
         self
     }
 
     /// Adds another check's evidence. A count that both report appears once.
-    pub(crate) fn merge(&mut self, other: Evidence) {
-        for count in other.counts {
-            if self.counts.iter().all(|known| known.what != count.what) {
-                self.counts.push(count);
+    pub(crate) fn merge(&mut self, other: CheckEvidence) {
+        for count in other.checked_counts {
+            if self.checked_counts.iter().all(|known| known.what != count.what) {
+                self.checked_counts.push(count);
             }
         }
-        for gap in other.gaps {
-            if !self.gaps.contains(&gap) {
-                self.gaps.push(gap);
+        for gap in other.vacuity_reasons {
+            if !self.vacuity_reasons.contains(&gap) {
+                self.vacuity_reasons.push(gap);
             }
         }
-        let mistakes = self.mistake.take().into_iter().chain(other.mistake);
-        self.mistake = mistakes.min_by_key(|mistake| mistake.kind);
-        if self.operations.is_empty() {
-            self.operations = other.operations;
+        let mistakes = self.test_mistake.take().into_iter().chain(other.test_mistake);
+        self.test_mistake = mistakes.min_by_key(|mistake| mistake.kind);
+        if self.violation_operations.is_empty() {
+            self.violation_operations = other.violation_operations;
         }
-        self.history = self.history.take().or(other.history);
+        self.history_edn = self.history_edn.take().or(other.history_edn);
     }
 }
 
 /// One number of a verdict's evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
-pub struct Count {
+pub struct EvidenceCount {
     /// The number of items.
     pub count: u64,
     /// A plural noun phrase for the items, such as "writes acknowledged".
@@ -80,9 +84,9 @@ pub struct Count {
 /// A mistake in the test. It fails a sweep even if only one seed has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Mistake {
+pub struct TestMistake {
     /// Which part of the test is wrong.
-    pub kind: MistakeKind,
+    pub kind: TestMistakeKind,
     /// What is wrong and what to do. Lines after the first quote the output of a program.
     pub text: String,
 }
@@ -91,7 +95,7 @@ pub struct Mistake {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum MistakeKind {
+pub enum TestMistakeKind {
     /// A client printed something that cannot be judged. The run is `unknown`.
     ClientOutput,
     /// No client succeeded. The seed is run again without faults, and if no client succeeds then either,
@@ -104,7 +108,7 @@ pub enum MistakeKind {
 /// A client operation that takes part in a violation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Operation {
+pub struct ViolationOperation {
     /// The client's host.
     pub host: String,
     /// When the operation was invoked. If it was reported only on completion, when its command

@@ -19,43 +19,45 @@ mod poll;
 
 use madsim::runtime::Runtime;
 
-use crate::engine::{Engine, Report};
+use crate::engine::{Engine, EngineReport};
 use crate::history::History;
 use crate::madsim_clock::FOREVER;
-use crate::panics::contained;
-use crate::ready::{READY, RunQueue};
-use crate::shared::Shared;
+use crate::panics::catch_node_panic;
+use crate::ready::{RUN_QUEUE, RunQueue};
+use crate::shared::RunHandle;
 use crate::world::World;
-use nodes::{create_node, disable_net_and_fs, kill_tasks};
+use nodes::{create_madsim_node, disable_net_and_fs, kill_node_tasks};
 
 /// Runs until the engine returns its report, then kills every madsim task. `seed` determines the
 /// schedule.
-pub(crate) fn run(
+pub(crate) fn run_to_completion(
     runtime: &Runtime,
-    shared: Shared,
+    shared: RunHandle,
     engine: Engine,
     seed: u64,
-) -> (World, History, Report) {
-    READY.with_borrow_mut(|ready| ready.begin(seed));
-    let first = create_node(runtime);
+) -> (World, History, EngineReport) {
+    RUN_QUEUE.with_borrow_mut(|ready| ready.reset_for_run(seed));
+    let first = create_madsim_node(runtime);
     disable_net_and_fs(runtime, shared);
-    let (mut report, nodes) = match direct::run(runtime, &first, shared, engine) {
-        direct::Exit::Finished(report) => (report, vec![first.id()]),
-        direct::Exit::Spawned(spawned) => per_host::run(runtime, first, shared, spawned),
+    let (mut report, nodes) = match direct::run_direct_mode(runtime, &first, shared, engine) {
+        direct::DirectModeExit::RunFinished(report) => (report, vec![first.id()]),
+        direct::DirectModeExit::TaskSpawned(spawned) => {
+            per_host::run_per_host_mode(runtime, first, shared, spawned)
+        }
     };
     let has_madsim_tasks = nodes.len() > 1;
     if let Some(stall) = report.stall.take()
         && !has_madsim_tasks
-        && !any_madsim_timer(runtime)
+        && !any_task_used_madsim_timer(runtime)
     {
-        report.class = Some(stall.confirm_as_deadlock(&mut shared.history()));
+        report.failure_class = Some(stall.confirm_as_deadlock(&mut shared.history()));
     }
-    let (world, history) = shared.take();
+    let (world, history) = shared.take_state();
     for node in nodes {
-        kill_tasks(runtime.handle(), node);
+        kill_node_tasks(runtime.handle(), node);
     }
     // madsim drops a killed task the next time that it would poll it.
-    let _ = contained(|| runtime.block_on(async {}));
+    let _ = catch_node_panic(|| runtime.block_on(async {}));
     // A pending timer whose waker holds the clock would keep all timers from being freed.
     fire_all_timers(runtime);
     (world, history, *report)
@@ -63,9 +65,9 @@ pub(crate) fn run(
 
 /// Whether a host task ever waited for a madsim timer. madsim does not show its pending timers, so this
 /// fires them, which is only possible after the run.
-fn any_madsim_timer(runtime: &Runtime) -> bool {
+fn any_task_used_madsim_timer(runtime: &Runtime) -> bool {
     fire_all_timers(runtime);
-    READY.with_borrow(RunQueue::woken_by_madsim)
+    RUN_QUEUE.with_borrow(RunQueue::woken_by_madsim)
 }
 
 fn fire_all_timers(runtime: &Runtime) {

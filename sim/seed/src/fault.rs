@@ -10,19 +10,19 @@ mod hosts;
 mod links;
 mod messages;
 
-pub use changes::Changes;
-pub use control::Control;
-pub use disks::{Damage, DamageVisibility, IoFaultKind};
+pub use changes::NodeSettingOverrides;
+pub use control::FaultControl;
+pub use disks::{CorruptionSpec, DamageVisibility, IoFaultKind};
 
 /// A kind of fault that a plan can inject.
 pub trait Fault: Send + Sync {
     /// Injects the fault on `hosts`. Returns a short description for the timeline.
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String;
-    /// Runs a follow-up action that was scheduled with `Control::again`, with the number given
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String;
+    /// Runs a follow-up action that was scheduled with `FaultControl::schedule_follow_up`, with the number given
     /// there. Called only while the fault is active.
-    fn again(&self, _control: &mut Control<'_>, _hosts: &[usize], _number: u64) {}
+    fn again(&self, _control: &mut FaultControl<'_>, _hosts: &[usize], _number: u64) {}
     /// Undoes the fault, when its duration has elapsed or at the heal.
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]);
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]);
     /// The default host selector, used if the scenario gives none. `None` means `one`.
     fn usually_on(&self) -> Option<&'static str> {
         None
@@ -31,6 +31,12 @@ pub trait Fault: Send + Sync {
 
 // Released names.
 #[doc(hidden)]
+pub use self::CorruptionSpec as Damage;
+#[doc(hidden)]
 pub use self::DamageVisibility as Shows;
 #[doc(hidden)]
+pub use self::FaultControl as Control;
+#[doc(hidden)]
 pub use self::IoFaultKind as Trouble;
+#[doc(hidden)]
+pub use self::NodeSettingOverrides as Changes;

@@ -6,29 +6,30 @@ use std::any::{Any, TypeId};
 use std::collections::BTreeSet;
 use std::task::{Context, Poll, Waker};
 
-use host::{DigestWriter, Event, Role, Weight};
+use host::{DigestWriter, Event, EventWeight, Role};
 
 use crate::Time;
 use crate::check::{
-    Check, Conclusion, EventFilter, Excused, Fact, Finding, Measure, Property, View,
+    Check, CheckView, Conclusion, EventFilter, ExcusedViolations, Finding, Measure, ObservedEvent,
+    PropertyKind,
 };
-use crate::condition::Condition;
-use crate::event::{ClientEvent, KernelEvent, OpEnd};
-use crate::evidence::Evidence;
+use crate::condition::MetricCondition;
+use crate::event::{ClientEvent, KernelEvent, OpOutcome};
+use crate::evidence::CheckEvidence;
 use crate::mask::Op;
 use crate::observe::RunActivity;
-use crate::verdict::{Excuse, Line, Violation};
+use crate::verdict::{Excuse, RunTraceLine, Violation};
 pub use crate::world::Trigger;
 use crate::world::{EngineEvent, LastEvents, World};
 
 /// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
 /// are not part of the timeline.
-const LINES_MAX: usize = 200_000;
+const TRACE_LINES_MAX: usize = 200_000;
 /// A subscriber list found at this index or later is moved halfway to the front, so that frequent
 /// events are found quickly.
-const PROMOTE_FROM_INDEX: usize = 4;
+const SUBSCRIBERS_PROMOTE_INDEX: usize = 4;
 /// The memory overhead of a trace line in bytes, excluding its text.
-const LINE_OVERHEAD_BYTES: u64 = 128;
+const TRACE_LINE_OVERHEAD_BYTES: u64 = 128;
 
 /// How much of a run is recorded in its trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,35 +46,44 @@ pub enum Trace {
 }
 
 /// A check together with its state in one run.
-pub struct Watch {
+pub struct ActiveCheck {
     /// The check as written in the scenario.
     pub text: String,
     /// The check's name.
     pub word: String,
     /// The kind of property that the check tests.
-    pub claim: Property,
+    pub claim: PropertyKind,
     /// Whether a symptom of the scenario expects this check to fail.
     pub expected: bool,
     pub(crate) check: Box<dyn Check>,
-    pub(crate) failed: bool,
+    pub(crate) has_failed: bool,
     /// Whether a liveness violation has already been reported for this check.
-    pub(crate) overdue: bool,
+    pub(crate) liveness_reported: bool,
     /// Whether the check only collects metrics, and so receives no events while the metrics are
     /// closed.
     metrics_only: bool,
 }
 
-impl Watch {
+impl ActiveCheck {
     /// Wraps a check that has seen no events yet. The pair is its text in the scenario and its
     /// name.
     pub(crate) fn new(
         (text, word): (String, String),
-        claim: Property,
+        claim: PropertyKind,
         expected: bool,
         check: Box<dyn Check>,
-    ) -> Watch {
-        let metrics_only = claim == Property::Measures && !check.observes_whole_run();
-        Watch { text, word, claim, expected, check, failed: false, overdue: false, metrics_only }
+    ) -> ActiveCheck {
+        let metrics_only = claim == PropertyKind::Measures && !check.observes_whole_run();
+        ActiveCheck {
+            text,
+            word,
+            claim,
+            expected,
+            check,
+            has_failed: false,
+            liveness_reported: false,
+            metrics_only,
+        }
     }
 }
 
@@ -118,24 +128,24 @@ impl EventWaiters {
 }
 
 /// The checks that subscribe to events of one type and name, as ascending indices into
-/// `History::watches`.
-struct Subscribers {
+/// `History::active_checks`.
+struct EventSubscribers {
     event_name: &'static str,
     event_type: TypeId,
-    watches: Vec<usize>,
+    check_indices: Vec<usize>,
 }
 
 /// The consumers of a run's events: the checks, the plan's triggers and the trace.
 #[derive(Default)]
 pub struct History {
-    pub(crate) watches: Vec<Watch>,
+    pub(crate) active_checks: Vec<ActiveCheck>,
     /// The subscriber lists, with the most frequent events first.
-    subscribers: Vec<Subscribers>,
+    subscribers: Vec<EventSubscribers>,
     pub(crate) triggers: Vec<Trigger>,
-    pub(crate) waiters: EventWaiters,
+    pub(crate) event_waiters: EventWaiters,
     /// The triggers whose event has occurred, as (plan entry, host, delay).
-    pub(crate) due: Vec<(usize, usize, Time)>,
-    pub(crate) roles: Vec<Option<Role>>,
+    pub(crate) due_triggers: Vec<(usize, usize, Time)>,
+    pub(crate) host_roles: Vec<Option<Role>>,
     /// When each host took its current role. If several hosts report being the leader, the most
     /// recent one counts.
     pub(crate) role_since: Vec<Time>,
@@ -143,37 +153,37 @@ pub struct History {
     pub(crate) had_leader: bool,
     pub(crate) violations: Vec<Violation>,
     /// The index in `violations` of the first unexpected violation.
-    pub(crate) first_unexpected: Option<usize>,
+    pub(crate) first_unexpected_index: Option<usize>,
     /// The operations that clients invoked. Recorded only with `Trace::Ops`.
     pub(crate) invoked_ops: Vec<Op>,
-    pub(crate) trace: Vec<Line>,
-    level: Trace,
+    pub(crate) trace: Vec<RunTraceLine>,
+    trace_level: Trace,
     /// Whether the plan's triggers are active, which they are during the load phase.
-    pub(crate) armed: bool,
+    pub(crate) triggers_armed: bool,
     /// Whether metrics are still being collected, which they are until the end of the settle phase.
-    pub(crate) measuring: bool,
+    pub(crate) is_collecting_metrics: bool,
     /// Whether the run is in the prepare phase. Client operations in that phase are checked but
     /// excluded from metrics.
-    pub(crate) preparing: bool,
-    pub(crate) acks: u64,
+    pub(crate) in_prepare_phase: bool,
+    pub(crate) acked_op_count: u64,
     pub(crate) metrics: Vec<Measure>,
     stalled_hosts: BTreeSet<usize>,
-    /// The name of the `sometimes` check whose first occurrence is recorded in `reached_at`.
+    /// The name of the `sometimes` check whose first occurrence is recorded in `target_reached_at`.
     pub(crate) target_check: Option<String>,
-    pub(crate) reached_at: Option<Time>,
+    pub(crate) target_reached_at: Option<Time>,
     /// Each host's last event of each name. Recorded only if a snapshot was requested.
     pub(crate) last_events: Option<LastEvents>,
 }
 
 impl History {
     /// Creates an empty history for a run with `hosts` hosts.
-    pub fn new(watches: Vec<Watch>, hosts: usize, level: Trace) -> History {
+    pub fn new(active_checks: Vec<ActiveCheck>, hosts: usize, trace_level: Trace) -> History {
         History {
-            watches,
-            level,
-            roles: vec![None; hosts],
+            active_checks,
+            trace_level,
+            host_roles: vec![None; hosts],
             role_since: vec![0; hosts],
-            measuring: true,
+            is_collecting_metrics: true,
             ..History::default()
         }
     }
@@ -181,7 +191,7 @@ impl History {
     /// Adds an event to the digest and passes it to the triggers, the trace and the checks.
     pub fn record(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let now = world.now();
-        let boot = world.env.hosts[host].boot();
+        let boot = world.env.hosts[host].boot_number();
         let event_name = event.word();
         let keep_text = world.env.digest.add(|buffer| {
             let mut fields = DigestWriter::new(buffer);
@@ -197,36 +207,40 @@ impl History {
             last_events.insert(key, (now, format!("{event:?}")));
         }
         if let Some(role) = event.role() {
-            self.roles[host] = Some(role);
+            self.host_roles[host] = Some(role);
             self.role_since[host] = now;
             self.had_leader |= role.word == "leader";
         }
         self.track_builtin_event(host, event);
         self.match_triggers(host, event_name);
-        self.waiters.notify(event_name);
+        self.event_waiters.notify(event_name);
         self.write_trace_line(world, host, now, event);
-        world.env.notify_observer(|| RunActivity::Event { by: world.env.actor(host), event });
-        let fact = Fact { at: now, host, boot, event };
-        let view = View { world, roles: &self.roles };
+        world
+            .env
+            .notify_observer(|| RunActivity::Event { by: world.env.current_actor(host), event });
+        let fact = ObservedEvent { at: now, host, boot, event };
+        let view = CheckView { world, host_roles: &self.host_roles };
         let mut findings: Vec<(String, Finding, bool)> = Vec::new();
-        let seeks_target = self.target_check.is_some() && self.reached_at.is_none();
-        let subscribed = subscribers_of(&mut self.subscribers, &self.watches, (event, event_name));
-        let is_measured = self.measuring && (!self.preparing || world.env.hosts.is_node(host));
+        let seeks_target = self.target_check.is_some() && self.target_reached_at.is_none();
+        let subscribed =
+            subscribers_of(&mut self.subscribers, &self.active_checks, (event, event_name));
+        let is_measured =
+            self.is_collecting_metrics && (!self.in_prepare_phase || world.env.hosts.is_node(host));
         for watch in subscribed {
-            let watch = &mut self.watches[*watch];
-            if watch.failed || (watch.metrics_only && !is_measured) {
+            let watch = &mut self.active_checks[*watch];
+            if watch.has_failed || (watch.metrics_only && !is_measured) {
                 continue;
             }
             let observed = watch.check.observe(&fact, &view);
             if seeks_target
-                && self.reached_at.is_none()
+                && self.target_reached_at.is_none()
                 && self.target_check.as_ref().is_some_and(|event_name| *event_name == watch.word)
                 && watch.check.count() > 0
             {
-                self.reached_at = Some(now);
+                self.target_reached_at = Some(now);
             }
             if let Err(finding) = observed {
-                watch.failed = true;
+                watch.has_failed = true;
                 findings.push((watch.word.clone(), finding, watch.expected));
             }
         }
@@ -238,15 +252,17 @@ impl History {
             if !expected {
                 world.env.status.stop();
             }
-            self.add_violation(violation(world, check, now, finding), expected);
+            self.add_violation(violation_from_finding(world, check, now, finding), expected);
         }
     }
 
     fn track_builtin_event(&mut self, host: usize, event: &dyn Event) {
         let any: &dyn std::any::Any = event;
         match any.downcast_ref() {
-            Some(ClientEvent::Returned { end: OpEnd::Ok, .. }) if !self.preparing => self.acks += 1,
-            Some(ClientEvent::Invoked { client, op, .. }) if self.level == Trace::Ops => {
+            Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) if !self.in_prepare_phase => {
+                self.acked_op_count += 1
+            }
+            Some(ClientEvent::Invoked { client, op, .. }) if self.trace_level == Trace::Ops => {
                 self.invoked_ops.push((*client, *op));
             }
             _ => {}
@@ -270,12 +286,12 @@ impl History {
     }
 
     fn match_triggers(&mut self, host: usize, event_name: &str) {
-        if !self.armed {
+        if !self.triggers_armed {
             return;
         }
         for trigger in &mut self.triggers {
             if trigger.on_event(host, event_name) {
-                self.due.push((trigger.line, host, trigger.after));
+                self.due_triggers.push((trigger.line, host, trigger.after));
             }
         }
     }
@@ -289,35 +305,41 @@ impl History {
             "{}",
             event.text()
         );
-        let is_tracing = matches!(self.level, Trace::Short | Trace::Full);
-        let wanted = match self.level {
+        let is_tracing = matches!(self.trace_level, Trace::Short | Trace::Full);
+        let wanted = match self.trace_level {
             Trace::Full => true,
-            _ => (is_tracing || world.env.observation.is_on()) && event.weight() >= Weight::Detail,
+            _ => {
+                (is_tracing || world.env.observer.is_enabled())
+                    && event.weight() >= EventWeight::Detail
+            }
         };
         if !wanted {
             return;
         }
-        if self.trace.len() >= LINES_MAX {
+        if self.trace.len() >= TRACE_LINES_MAX {
             compact_trace(&mut self.trace);
         }
         let is_stalled =
-            |h: usize| self.stalled_hosts.contains(&h) || world.env.hosts[h].is_collecting();
-        let mark = |h: usize| match self.roles[h] {
+            |h: usize| self.stalled_hosts.contains(&h) || world.env.hosts[h].is_in_gc_pause();
+        let mark = |h: usize| match self.host_roles[h] {
             Some(role) if role.mark != '#' && is_stalled(h) => '~',
             Some(role) => role.mark,
             None => ' ',
         };
         if is_tracing {
-            world.env.stats.count_trace_bytes(event.text().len() as u64 + LINE_OVERHEAD_BYTES);
+            world
+                .env
+                .stats
+                .count_trace_bytes(event.text().len() as u64 + TRACE_LINE_OVERHEAD_BYTES);
         }
-        self.trace.push(Line {
+        self.trace.push(RunTraceLine {
             at,
             host: world.env.hosts[host].name().to_string(),
             source: event.source(),
             word: event.word(),
             text: event.text(),
             weight: event.weight(),
-            marks: world.env.hosts.nodes().map(mark).collect(),
+            marks: world.env.hosts.node_indices().map(mark).collect(),
         });
     }
 
@@ -325,19 +347,22 @@ impl History {
     /// decide.
     pub fn conclude(&mut self, world: &World) -> Vec<String> {
         let mut undecided = Vec::new();
-        if self.first_unexpected.is_some() {
+        if self.first_unexpected_index.is_some() {
             return undecided;
         }
-        let view = View { world, roles: &self.roles };
+        let view = CheckView { world, host_roles: &self.host_roles };
         let mut violations = Vec::new();
-        for watch in self.watches.iter_mut().filter(|w| !w.failed) {
+        for watch in self.active_checks.iter_mut().filter(|w| !w.has_failed) {
             match watch.check.conclude(&view) {
                 Conclusion::Holds => {}
                 Conclusion::Undecided(why) => undecided.push(format!("{}: {why}", watch.word)),
                 Conclusion::Violated(finding) => {
-                    watch.failed = true;
+                    watch.has_failed = true;
                     let word = watch.word.clone();
-                    violations.push((violation(world, word, world.now(), finding), watch.expected));
+                    violations.push((
+                        violation_from_finding(world, word, world.now(), finding),
+                        watch.expected,
+                    ));
                 }
             }
         }
@@ -349,25 +374,25 @@ impl History {
 
     /// Merges the evidence of all checks. A violation that a check found at the end of the run gets
     /// the completion time of the operation that it blames.
-    pub(crate) fn evidence(&mut self, world: &World) -> Evidence {
-        let view = View { world, roles: &self.roles };
-        let mut all = Evidence::default();
-        for (index, watch) in self.watches.iter().enumerate() {
+    pub(crate) fn collect_evidence(&mut self, world: &World) -> CheckEvidence {
+        let view = CheckView { world, host_roles: &self.host_roles };
+        let mut all = CheckEvidence::default();
+        for (index, watch) in self.active_checks.iter().enumerate() {
             let mut evidence = watch.check.evidence(&view);
-            if watch.failed || watch.overdue {
+            if watch.has_failed || watch.liveness_reported {
                 // A failed check has stopped observing, so gaps in its evidence are meaningless.
-                evidence.gaps.clear();
-                evidence.mistake = None;
+                evidence.vacuity_reasons.clear();
+                evidence.test_mistake = None;
             }
-            let blamed = evidence.operations.iter().find(|operation| operation.blamed);
+            let blamed = evidence.violation_operations.iter().find(|operation| operation.blamed);
             let violation = self.violations.iter_mut().find(|v| v.check == watch.word);
             if let Some((operation, violation)) = blamed.zip(violation) {
                 violation.at_ns = operation.completed_ns.unwrap_or(violation.at_ns);
             }
             all.merge(evidence);
-            let can_fail = matches!(watch.claim, Property::Always | Property::Eventually);
-            if can_fail && !self.was_exercised(index) {
-                all.not_exercised.push(watch.word.clone());
+            let can_fail = matches!(watch.claim, PropertyKind::Always | PropertyKind::Eventually);
+            if can_fail && !self.was_check_exercised(index) {
+                all.unexercised_checks.push(watch.word.clone());
             }
         }
         all
@@ -375,9 +400,9 @@ impl History {
 
     /// Whether a check received any event that it tests. `KernelEvent`s do not count, unless the
     /// check subscribes to nothing else.
-    fn was_exercised(&self, watch: usize) -> bool {
+    fn was_check_exercised(&self, watch: usize) -> bool {
         let kernel = TypeId::of::<KernelEvent>();
-        let EventFilter::Only(types) = self.watches[watch].check.hears() else { return true };
+        let EventFilter::Only(types) = self.active_checks[watch].check.hears() else { return true };
         let mut subjects = types.iter().filter(|event_type| **event_type != kernel).peekable();
         subjects.peek().is_none()
             || subjects
@@ -386,53 +411,68 @@ impl History {
 
     fn add_violation(&mut self, violation: Violation, expected: bool) {
         if !expected {
-            self.first_unexpected.get_or_insert(self.violations.len());
+            self.first_unexpected_index.get_or_insert(self.violations.len());
         }
         self.violations.push(violation);
     }
 
     /// Removes and returns all violations. The first unexpected one, which makes the run unsafe, is
     /// moved to the front.
-    pub fn violations(&mut self) -> Vec<Violation> {
+    pub fn take_violations(&mut self) -> Vec<Violation> {
         let mut all = std::mem::take(&mut self.violations);
-        if let Some(at) = self.first_unexpected {
+        if let Some(at) = self.first_unexpected_index {
             all[..=at].rotate_right(1);
         }
         all
     }
 
+    /// The released name of [`Self::take_violations`].
+    #[doc(hidden)]
+    pub fn violations(&mut self) -> Vec<Violation> {
+        self.take_violations()
+    }
+
     /// Returns the cases that checks tolerated because of faults.
     pub fn excused(&self) -> Vec<Excuse> {
-        let excuse_of = |watch: &Watch| {
-            let Excused { count, text, .. } = watch.check.excused().filter(|e| e.count > 0)?;
+        let excuse_of = |watch: &ActiveCheck| {
+            let ExcusedViolations { count, text, .. } =
+                watch.check.excused().filter(|e| e.count > 0)?;
             Some(Excuse { check: watch.word.clone(), count, text })
         };
-        self.watches.iter().filter_map(excuse_of).collect()
+        self.active_checks.iter().filter_map(excuse_of).collect()
     }
 
     /// The number of checks that could have failed the run: the `always` and `eventually` ones.
+    pub fn failable_check_count(&self) -> u64 {
+        let can_fail = [PropertyKind::Always, PropertyKind::Eventually];
+        self.active_checks.iter().filter(|w| can_fail.contains(&w.claim)).count() as u64
+    }
+
+    /// The released name of [`Self::failable_check_count`].
+    #[doc(hidden)]
     pub fn claims(&self) -> u64 {
-        let can_fail = [Property::Always, Property::Eventually];
-        self.watches.iter().filter(|w| can_fail.contains(&w.claim)).count() as u64
+        self.failable_check_count()
     }
 
     /// Fires the planned faults whose metric condition holds now. Returns whether any others are
     /// still waiting for their condition.
-    pub(crate) fn check_conditions(&mut self, world: &mut World) -> Result<bool, String> {
-        let is_waiting = |t: &Trigger| t.left > 0 && Condition::parse(&t.word).is_some();
-        if !self.armed || !self.triggers.iter().any(is_waiting) {
+    pub(crate) fn fire_conditional_faults(&mut self, world: &mut World) -> Result<bool, String> {
+        let is_waiting = |t: &Trigger| t.left > 0 && MetricCondition::parse(&t.word).is_some();
+        if !self.triggers_armed || !self.triggers.iter().any(is_waiting) {
             return Ok(false);
         }
-        let view = View { world, roles: &self.roles };
-        let metrics: Vec<_> = self.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
+        let view = CheckView { world, host_roles: &self.host_roles };
+        let metrics: Vec<_> =
+            self.active_checks.iter().flat_map(|w| w.check.measures(&view)).collect();
         for trigger in self.triggers.iter_mut().filter(|t| is_waiting(t)) {
-            let holds = Condition::parse(&trigger.word).map_or(Ok(false), |c| c.holds(&metrics));
+            let holds =
+                MetricCondition::parse(&trigger.word).map_or(Ok(false), |c| c.holds(&metrics));
             if holds.map_err(|why| format!("when = \"{}\": {why}", trigger.word))? {
                 trigger.left = 0;
                 let at = world.now() + trigger.after;
                 world.env.scheduler.schedule(
                     at,
-                    EngineEvent::Fire { plan_entry: trigger.line, trigger_host: None },
+                    EngineEvent::FaultBegin { plan_entry: trigger.line, trigger_host: None },
                 );
             }
         }
@@ -441,17 +481,17 @@ impl History {
 
     /// Finalises the metrics. Later events, such as those of the final fault, do not affect them.
     pub fn close_measures(&mut self, world: &World) {
-        self.measuring = false;
-        let view = View { world, roles: &self.roles };
-        self.metrics = self.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
+        self.is_collecting_metrics = false;
+        let view = CheckView { world, host_roles: &self.host_roles };
+        self.metrics = self.active_checks.iter().flat_map(|w| w.check.measures(&view)).collect();
     }
 }
 
 /// Returns the checks that subscribe to this event. The list is computed once per event name and
 /// cached.
 fn subscribers_of<'a>(
-    cache: &'a mut Vec<Subscribers>,
-    watches: &[Watch],
+    cache: &'a mut Vec<EventSubscribers>,
+    watches: &[ActiveCheck],
     (event, event_name): (&dyn Event, &'static str),
 ) -> &'a [usize] {
     let event_type = (event as &dyn Any).type_id();
@@ -462,35 +502,45 @@ fn subscribers_of<'a>(
     let at = found.unwrap_or_else(|| {
         let subscribes =
             |check: &dyn Check| check.hears().covers(event_type) && !check.ignores(event);
-        let watches = (0..watches.len()).filter(|at| subscribes(&*watches[*at].check)).collect();
-        cache.push(Subscribers { event_name, event_type, watches });
+        let check_indices =
+            (0..watches.len()).filter(|at| subscribes(&*watches[*at].check)).collect();
+        cache.push(EventSubscribers { event_name, event_type, check_indices });
         cache.len() - 1
     });
-    if at < PROMOTE_FROM_INDEX {
-        return &cache[at].watches;
+    if at < SUBSCRIBERS_PROMOTE_INDEX {
+        return &cache[at].check_indices;
     }
     cache.swap(at / 2, at);
-    &cache[at / 2].watches
+    &cache[at / 2].check_indices
 }
 
-fn violation(world: &World, check: String, at_ns: Time, finding: Finding) -> Violation {
+fn violation_from_finding(
+    world: &World,
+    check: String,
+    at_ns: Time,
+    finding: Finding,
+) -> Violation {
     let hosts = finding.hosts.iter().map(|h| world.env.hosts[*h].name().to_string()).collect();
     Violation { check, at_ns, hosts, text: finding.text }
 }
 
 /// Frees space in a full trace. The end of a run matters more than its start, so the first half
 /// keeps only its timeline events, and loses those too if they are too many.
-fn compact_trace(trace: &mut Vec<Line>) {
+fn compact_trace(trace: &mut Vec<RunTraceLine>) {
     let half = trace.len() / 2;
     let mut at = 0;
     trace.retain(|line| {
         at += 1;
-        at > half || line.weight >= Weight::Story
+        at > half || line.weight >= EventWeight::Story
     });
     if trace.len() > half / 2 * 3 {
         trace.drain(..half);
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ActiveCheck as Watch;
 
 #[cfg(test)]
 mod tests {
@@ -498,7 +548,7 @@ mod tests {
 
     #[test]
     fn compacted_trace_keeps_its_end_and_timeline_events() {
-        let line = |at: u64, weight| Line {
+        let line = |at: u64, weight| RunTraceLine {
             at,
             host: String::new(),
             source: "raft",
@@ -507,11 +557,12 @@ mod tests {
             weight,
             marks: Vec::new(),
         };
-        let trace_with = |timeline_stride: u64| -> Vec<Line> {
-            let weight = |at| if at % timeline_stride == 0 { Weight::Story } else { Weight::Fine };
+        let trace_with = |timeline_stride: u64| -> Vec<RunTraceLine> {
+            let weight =
+                |at| if at % timeline_stride == 0 { EventWeight::Story } else { EventWeight::Fine };
             (0..100).map(|at| line(at, weight(at))).collect()
         };
-        let compacted = |mut trace: Vec<Line>| -> Vec<u64> {
+        let compacted = |mut trace: Vec<RunTraceLine>| -> Vec<u64> {
             compact_trace(&mut trace);
             trace.iter().map(|line| line.at).collect()
         };

@@ -19,19 +19,19 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(1 << 60);
 pub(crate) struct MadsimClock {
     time: TimeHandle,
     /// The reading of madsim's clock at the world's time 0.
-    origin: Instant,
+    start_instant: Instant,
 }
 
 impl MadsimClock {
     /// Makes the present instant the world's time 0.
     pub(crate) fn start() -> MadsimClock {
         let time = TimeHandle::current();
-        let origin = time.now_instant();
-        MadsimClock { time, origin }
+        let start_instant = time.now_instant();
+        MadsimClock { time, start_instant }
     }
 
     pub(crate) fn now(&self) -> Time {
-        nanos(self.time.now_instant() - self.origin)
+        nanos(self.time.now_instant() - self.start_instant)
     }
 
     /// Moves the clock forward and fires the timers that expire.
@@ -42,7 +42,7 @@ impl MadsimClock {
 
     /// Wakes `waker` at `deadline`, or immediately if that has passed.
     pub(crate) fn wake_at(&self, deadline: Time, waker: &Waker) {
-        let deadline = self.origin + Duration::from_nanos(deadline);
+        let deadline = self.start_instant + Duration::from_nanos(deadline);
         let mut sleep = pin!(self.time.sleep_until(deadline));
         // Unlike `sleep_until`, `reset` has no minimum of 1 ms.
         sleep.as_mut().reset(deadline);

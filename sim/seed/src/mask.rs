@@ -10,27 +10,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::doc::Reader;
+use crate::doc::SettingsReader;
 
 /// An operation: (client, op).
 pub type Op = (u64, u64);
 
 /// Inclusive ranges of operation numbers, by client.
-pub type Ranges = BTreeMap<u64, Vec<(u64, u64)>>;
+pub type OpRangesByClient = BTreeMap<u64, Vec<(u64, u64)>>;
 
 /// The workload operations that a plan skips.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mask {
     /// Skips only the listed operations.
-    Skips(Ranges),
+    Skips(OpRangesByClient),
     /// Skips all operations except the listed ones.
-    Keeps(Ranges),
+    Keeps(OpRangesByClient),
 }
 
 impl Default for Mask {
     /// A mask that skips nothing.
     fn default() -> Mask {
-        Mask::Skips(Ranges::new())
+        Mask::Skips(OpRangesByClient::new())
     }
 }
 
@@ -38,7 +38,7 @@ impl Mask {
     /// Creates a mask that keeps only the operations that are in both `kept` and `known`.
     /// Operations that are adjacent in `known` are merged into a range.
     pub fn keeping(kept: &BTreeSet<Op>, known: &BTreeSet<Op>) -> Mask {
-        let mut ranges = Ranges::new();
+        let mut ranges = OpRangesByClient::new();
         let mut last: Option<Op> = None;
         for op @ (client, number) in known.iter().copied() {
             if !kept.contains(&op) {
@@ -59,7 +59,7 @@ impl Mask {
 
     /// Whether the mask skips this operation.
     pub fn skips(&self, client: u64, op: u64) -> bool {
-        let is_listed = |ranges: &Ranges| {
+        let is_listed = |ranges: &OpRangesByClient| {
             ranges
                 .get(&client)
                 .is_some_and(|list| list.iter().any(|(a, b)| (*a..=*b).contains(&op)))
@@ -71,7 +71,7 @@ impl Mask {
     }
 
     /// Formats the mask as the TOML tables of an artifact, with a newline before each table.
-    pub(crate) fn show(&self) -> String {
+    pub(crate) fn to_toml(&self) -> String {
         let (table_name, ranges) = match self {
             Mask::Skips(ranges) => ("skip", ranges),
             Mask::Keeps(ranges) => ("keep", ranges),
@@ -93,39 +93,47 @@ impl Mask {
     }
 
     /// Reads the tables `[[skip]]` or `[[keep]]` of an artifact.
-    pub(crate) fn read(reader: &mut Reader<'_>) -> Mask {
+    pub(crate) fn read_tables(reader: &mut SettingsReader<'_>) -> Mask {
         let [skips, keeps] = ["skip", "keep"].map(|table_name| {
-            let mut ranges = Ranges::new();
-            let count = reader.doc.count(table_name);
+            let mut ranges = OpRangesByClient::new();
+            let count = reader.doc.count_tables(table_name);
             for i in 0..count {
-                read_table(reader, table_name, i, &mut ranges);
+                read_mask_table(reader, table_name, i, &mut ranges);
             }
             if count == 0 {
-                reader.expect("", table_name);
+                reader.declare_key("", table_name);
             }
             (count, ranges)
         });
         if skips.0 > 0 && keeps.0 > 0 {
-            reader
-                .problem("keep.0", "a plan may have `[[skip]]` or `[[keep]]` tables, but not both");
+            reader.add_problem(
+                "keep.0",
+                "a plan may have `[[skip]]` or `[[keep]]` tables, but not both",
+            );
         }
         if keeps.0 > 0 { Mask::Keeps(keeps.1) } else { Mask::Skips(skips.1) }
     }
 }
 
-fn read_table(reader: &mut Reader<'_>, table_name: &str, i: usize, ranges: &mut Ranges) {
+fn read_mask_table(
+    reader: &mut SettingsReader<'_>,
+    table_name: &str,
+    i: usize,
+    ranges: &mut OpRangesByClient,
+) {
     let section = format!("{table_name}.{i}");
     let problems_before = reader.problems.len();
-    let client = reader.one(&section, "client").and_then(|text| text.parse::<u64>().ok());
-    let single_op = reader.one(&section, "op");
-    let texts: Vec<String> = single_op.into_iter().chain(reader.many(&section, "ops")).collect();
+    let client = reader.read_scalar(&section, "client").and_then(|text| text.parse::<u64>().ok());
+    let single_op = reader.read_scalar(&section, "op");
+    let texts: Vec<String> =
+        single_op.into_iter().chain(reader.read_list(&section, "ops")).collect();
     let mut list = Vec::new();
     for text in &texts {
         let (a, b) = text.split_once("..").unwrap_or((text, text));
         match (a.trim().parse::<u64>(), b.trim().parse::<u64>()) {
             (Ok(a), Ok(b)) if a <= b => list.push((a, b)),
             (Ok(_), Ok(_)) => {
-                reader.problem(
+                reader.add_problem(
                     &format!("{section}.ops"),
                     format!("`{text}` is not a valid range: its start is greater than its end"),
                 );
@@ -133,13 +141,13 @@ fn read_table(reader: &mut Reader<'_>, table_name: &str, i: usize, ranges: &mut 
             _ => {
                 let problem =
                     format!("`{text}` is neither an operation number nor a range such as 3..17");
-                reader.problem(&format!("{section}.ops"), problem);
+                reader.add_problem(&format!("{section}.ops"), problem);
             }
         }
     }
     let (true, Some(client)) = (reader.problems.len() == problems_before, client) else {
         if reader.problems.len() == problems_before {
-            reader.problem(
+            reader.add_problem(
                 &section,
                 format!("a `[[{table_name}]]` table needs `client` and `op` as numbers"),
             );
@@ -161,7 +169,7 @@ mod tests {
         let kept = [(0, 5), (0, 10), (1, 1), (1, 6)].into();
         let mask = Mask::keeping(&kept, &known);
         assert_eq!(
-            mask.show(),
+            mask.to_toml(),
             "\n[[keep]]\nclient = 0\nops = [\"5..10\"]\n\n[[keep]]\nclient = 1\nops = [\"1..6\"]\n"
         );
         assert!(mask.skips(0, 15) && mask.skips(7, 5) && !mask.skips(0, 10));

@@ -36,7 +36,7 @@ pub trait Observer: Send {
 /// on the same host, and keeps it while it waits for the disk, a core or a connection. A batch of
 /// work has the cause that woke its task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Cause {
+pub enum TaskCause {
     /// A boot, a closed connection, or the simulator itself.
     #[default]
     Other,
@@ -54,12 +54,12 @@ pub struct Actor {
     /// The name of the thread, or `None` for an action of the simulator.
     pub thread: Option<&'static str>,
     /// The reason why the task is running.
-    pub cause: Cause,
+    pub cause: TaskCause,
 }
 
 /// A step in the delivery of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum DeliveryStep {
     /// The message is held back for now.
     Held,
     /// One byte of the message was corrupted.
@@ -74,7 +74,7 @@ pub enum Step {
 
 /// The activity that a task spends time on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Busy {
+pub enum BusyReason {
     /// CPU work of the named kind occupies the task's thread.
     Work(&'static str),
     /// The task waits for an fsync of the named I/O class.
@@ -94,16 +94,22 @@ pub enum RunActivity<'a> {
     /// a new id.
     Sent { by: Actor, frame: u64, to: usize, class: &'static str, bytes: u64 },
     /// A message made progress, or was held or lost.
-    Frame { frame: u64, step: Step },
+    Frame { frame: u64, step: DeliveryStep },
     /// CPU work or an fsync started. If the process dies before it finishes, there is no matching
     /// `Ended`.
-    Began { by: Actor, ticket: u64, what: Busy },
+    Began { by: Actor, ticket: u64, what: BusyReason },
     /// The work or fsync with this ticket finished, or its task stopped waiting for it.
     Ended { host: usize, ticket: u64 },
 }
 
 // Released names.
 #[doc(hidden)]
+pub use self::BusyReason as Busy;
+#[doc(hidden)]
+pub use self::DeliveryStep as Step;
+#[doc(hidden)]
 pub use self::RunActivity as Seen;
 #[doc(hidden)]
 pub use self::RunObservers as Audience;
+#[doc(hidden)]
+pub use self::TaskCause as Cause;

@@ -8,11 +8,13 @@ use serde_json::{Map, Value, json};
 
 use crate::Time;
 use crate::check::Measure;
-use crate::digest::Entry;
-use crate::evidence::Evidence;
-use crate::plan::{Drawn, Fired, Op, Plan};
-pub use crate::verdict::{Class, Excuse, Line, Verdict, Violation, Why, exit};
-use crate::world::Snapshot;
+use crate::digest::DigestEntry;
+use crate::evidence::CheckEvidence;
+use crate::plan::{FiredFault, Op, Plan, PlannedFault};
+pub use crate::verdict::{
+    Excuse, FailureClass, NoEffectReason, RunTraceLine, Verdict, Violation, exit,
+};
+use crate::world::WorldSnapshot;
 
 /// Counters for one kind of fault in a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +38,7 @@ pub struct IneffectiveFault {
     /// The hosts that it fired on. Empty if it did not fire.
     pub hosts: Vec<String>,
     /// The reason why it had no effect.
-    pub why: Why,
+    pub why: NoEffectReason,
     /// The reason as a short phrase.
     pub text: String,
     /// Its index in `Outcome::fired`, if it is listed there.
@@ -67,7 +69,7 @@ pub struct Outcome {
     /// A run with fewer acknowledged operations than this is vacuous.
     pub min_acks: u64,
     /// The class of the failure, if the run failed.
-    pub class: Option<Class>,
+    pub class: Option<FailureClass>,
     /// The violations in order, except that the one that determines `class` comes first.
     pub violations: Vec<Violation>,
     /// Deviations from a guarantee that were tolerated because of faults.
@@ -104,24 +106,24 @@ pub struct Outcome {
     /// Each expected symptom and whether it occurred.
     pub shown: Vec<SymptomResult>,
     /// The planned faults, as sampled before the run.
-    pub drawn: Vec<Drawn>,
+    pub drawn: Vec<PlannedFault>,
     /// The faults as they fired. A fault whose selector matched no host has an empty `hosts`.
-    pub fired: Vec<Fired>,
+    pub fired: Vec<FiredFault>,
     /// The operations that clients issued, in order, if the run was set to record them.
     pub asked: Vec<Op>,
     /// The kinds of work for which the profile charged CPU time.
     pub charged: Vec<&'static str>,
     /// The trace, if one was requested.
-    pub trace: Vec<Line>,
+    pub trace: Vec<RunTraceLine>,
     /// The disk events that a trigger can wait for, if a full trace was requested: (the time from
     /// which a trigger's delay counts, host, event name).
     pub moments: Vec<(Time, String, &'static str)>,
     /// The time at which the `sometimes` check in `Options::explore` was first reached.
     pub reached_at: Option<Time>,
     /// The digest entries selected by `Options::window`.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<DigestEntry>,
     /// A snapshot of the cluster at the time `Options::look_at`.
-    pub sight: Option<Snapshot>,
+    pub sight: Option<WorldSnapshot>,
 }
 
 impl Outcome {
@@ -153,7 +155,7 @@ impl Outcome {
         let measures: Map<String, Value> =
             self.measures.iter().map(|m| (m.name.to_string(), json!(m.number()))).collect();
         let units: Map<String, Value> =
-            self.measures.iter().map(|m| (m.name.to_string(), json!(m.unit.word()))).collect();
+            self.measures.iter().map(|m| (m.name.to_string(), json!(m.unit.as_str()))).collect();
         let sometimes: Vec<Value> =
             self.sometimes.iter().map(|(n, c)| json!({"name": n, "count": c})).collect();
         json!({
@@ -183,15 +185,21 @@ impl Outcome {
 /// A run's outcome together with its evidence.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Examined {
+pub struct OutcomeWithEvidence {
     /// The verdict, violations and metrics.
     pub outcome: Outcome,
     /// The evidence for the verdict.
-    pub evidence: Evidence,
+    pub evidence: CheckEvidence,
 }
 
 // Released names.
 #[doc(hidden)]
+pub use self::FailureClass as Class;
+#[doc(hidden)]
 pub use self::IneffectiveFault as Idle;
+#[doc(hidden)]
+pub use self::NoEffectReason as Why;
+#[doc(hidden)]
+pub use self::RunTraceLine as Line;
 #[doc(hidden)]
 pub use self::SymptomResult as SymptomSeen;

@@ -13,7 +13,7 @@ use crate::unsupported;
 
 /// The kind of code that this thread is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Running {
+enum RunningCodeKind {
     Simulator,
     HostTask,
     MadsimTask,
@@ -21,31 +21,32 @@ enum Running {
 
 /// A panic that was caught.
 #[derive(Default)]
-pub(crate) struct Panic {
+pub(crate) struct CaughtPanic {
     /// The panic's message and location.
-    pub text: String,
+    pub message: String,
     /// The madsim node, if a madsim task panicked.
-    pub node: Option<NodeId>,
+    pub madsim_node: Option<NodeId>,
 }
 
 thread_local! {
-    static LAST_PANIC: RefCell<Option<Panic>> = const { RefCell::new(None) };
-    static RUNNING: Cell<Running> = const { Cell::new(Running::Simulator) };
+    static LAST_PANIC: RefCell<Option<CaughtPanic>> = const { RefCell::new(None) };
+    static RUNNING_CODE_KIND: Cell<RunningCodeKind> = const { Cell::new(RunningCodeKind::Simulator) };
 }
 
 /// Installs the panic hook, once per process.
-pub(crate) fn contain_panics() {
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
+pub(crate) fn install_panic_hook() {
+    static INSTALL_HOOK_ONCE: Once = Once::new();
+    INSTALL_HOOK_ONCE.call_once(|| {
         let previous_hook = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| match RUNNING.get() {
-            Running::Simulator => previous_hook(info),
+        std::panic::set_hook(Box::new(move |info| match RUNNING_CODE_KIND.get() {
+            RunningCodeKind::Simulator => previous_hook(info),
             _ if info.location().is_some_and(|at| at.file().contains("async-task")) => {
-                announce_abort()
+                print_panic_before_abort()
             }
             running => {
-                let node = (running == Running::MadsimTask).then(madsim::plugin::node);
-                LAST_PANIC.set(Some(Panic { text: describe(info), node }));
+                let madsim_node =
+                    (running == RunningCodeKind::MadsimTask).then(madsim::plugin::node);
+                LAST_PANIC.set(Some(CaughtPanic { message: format_panic(info), madsim_node }));
             }
         }));
     });
@@ -53,16 +54,16 @@ pub(crate) fn contain_panics() {
 
 /// Prints the saved panic before the process aborts. madsim's task library aborts if a task panics
 /// while it is being dropped, and the original panic would otherwise never be printed.
-fn announce_abort() {
-    if let Some(Panic { text, .. }) = LAST_PANIC.take() {
+fn print_panic_before_abort() {
+    if let Some(CaughtPanic { message: text, .. }) = LAST_PANIC.take() {
         eprintln!("error: a madsim task panicked in `Drop`, which aborts the process: {text}");
     }
 }
 
-fn describe(info: &PanicHookInfo<'_>) -> String {
+fn format_panic(info: &PanicHookInfo<'_>) -> String {
     let text = info.payload_as_str().unwrap_or("a value that is no text");
     let Some(location) = info.location() else { return text.to_string() };
-    match unsupported::explain(location, text) {
+    match unsupported::unsupported_api_message(location, text) {
         Some(message) => message.to_string(),
         None => format!("{text} ({location})"),
     }
@@ -70,28 +71,28 @@ fn describe(info: &PanicHookInfo<'_>) -> String {
 
 /// Runs node code and catches a panic. The error is the panic's message and location.
 #[inline]
-pub(crate) fn contained<T>(work: impl FnOnce() -> T) -> Result<T, String> {
-    let before = RUNNING.replace(Running::HostTask);
+pub(crate) fn catch_node_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    let before = RUNNING_CODE_KIND.replace(RunningCodeKind::HostTask);
     let result = catch_unwind(AssertUnwindSafe(work));
-    RUNNING.set(before);
-    result.map_err(|_| LAST_PANIC.take().unwrap_or_default().text)
+    RUNNING_CODE_KIND.set(before);
+    result.map_err(|_| LAST_PANIC.take().unwrap_or_default().message)
 }
 
-/// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside [`uncontained`]
+/// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside [`run_as_simulator_code`]
 /// continues to unwind.
-pub(crate) fn contain_madsim_tasks<T>(block_on: impl FnOnce() -> T) -> Result<T, Panic> {
-    RUNNING.set(Running::MadsimTask);
+pub(crate) fn catch_madsim_task_panic<T>(block_on: impl FnOnce() -> T) -> Result<T, CaughtPanic> {
+    RUNNING_CODE_KIND.set(RunningCodeKind::MadsimTask);
     let result = catch_unwind(AssertUnwindSafe(block_on));
-    let running = RUNNING.replace(Running::Simulator);
+    let running = RUNNING_CODE_KIND.replace(RunningCodeKind::Simulator);
     result.map_err(|payload| match running {
-        Running::Simulator => resume_unwind(payload),
+        RunningCodeKind::Simulator => resume_unwind(payload),
         _ => LAST_PANIC.take().unwrap_or_default(),
     })
 }
 
 /// Runs the simulator's own code from within a madsim task.
-pub(crate) fn uncontained(work: impl FnOnce()) {
-    let before = RUNNING.replace(Running::Simulator);
+pub(crate) fn run_as_simulator_code(work: impl FnOnce()) {
+    let before = RUNNING_CODE_KIND.replace(RunningCodeKind::Simulator);
     work();
-    RUNNING.set(before);
+    RUNNING_CODE_KIND.set(before);
 }

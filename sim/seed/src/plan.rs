@@ -18,25 +18,25 @@ mod params;
 mod swarm;
 mod when;
 
-pub use between::Between;
-pub use expect::Expect;
-pub(crate) use names::is_node;
-pub use params::simpler;
-pub use swarm::{Lasts, Swarm};
+pub use between::HostGroups;
+pub use expect::ExpectedOutcome;
+pub(crate) use names::is_node_name;
+pub use params::shrink_candidates;
+pub use swarm::{FaultDurationSpec, Swarm};
 
 use host::Rng;
-use host::settings::{Field, Setting, Text};
-use host::unit::{Ratio, Span, nanos};
+use host::settings::{Setting, SettingField, Text};
+use host::unit::{DurationRange, Ratio, nanos};
 
 use crate::Time;
 use crate::branch::Branch;
-use crate::condition::Condition;
-use crate::doc::Reader;
-use crate::draw::Draws;
+use crate::condition::MetricCondition;
+use crate::doc::SettingsReader;
+use crate::draw::RandomStreams;
 pub use crate::mask::{Mask, Op};
 use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
-pub use crate::world::{EACH, Recurrence};
+pub use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
 
 /// Selects the hosts that a fault targets (the `on` key).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Selector {
             "there" => Selector::There,
             _ => {
                 let names: Vec<String> = text.split(',').map(|s| s.trim().to_string()).collect();
-                if names.iter().any(|s| !is_node(s, nodes)) {
+                if names.iter().any(|s| !is_node_name(s, nodes)) {
                     return Err(format!(
                         "unknown target `{text}`; expected leader, follower, one, minority, \
                          majority, each, there, or a host from n1 to n{nodes}"
@@ -111,7 +111,7 @@ pub struct FaultSpec {
     /// When the fault fires: at a time after the load phase starts, or after an event.
     pub when: WhenSpec,
     /// How long the fault lasts. Zero means until the heal phase.
-    pub lasts: Lasts,
+    pub lasts: FaultDurationSpec,
     /// The probability that a seed includes this fault.
     pub chance: Ratio,
     /// The inclusive range from which the number of firings is sampled.
@@ -122,7 +122,7 @@ pub struct FaultSpec {
 #[derive(Clone, Debug)]
 pub enum WhenSpec {
     /// At a time after the load phase starts.
-    At(Span),
+    At(DurationRange),
     /// After the n-th occurrence of an event during the load phase.
     Event {
         /// The name of the event.
@@ -133,7 +133,7 @@ pub enum WhenSpec {
         /// for every occurrence.
         nth: (u64, u64),
         /// The delay between the event and the fault.
-        after: Span,
+        after: DurationRange,
     },
 }
 
@@ -181,7 +181,7 @@ impl FaultSpec {
     /// Reads the `[[fault]]` entry at index `i`. Reports errors to `reader` and returns `None` if
     /// it is invalid.
     pub fn read(
-        reader: &mut Reader<'_>,
+        reader: &mut SettingsReader<'_>,
         registry: &Registry,
         i: usize,
         nodes: u64,
@@ -191,8 +191,9 @@ impl FaultSpec {
         let problems_before = reader.problems.len();
         let mut head: FaultHead = reader.settings(&section, "");
         let Some(definition) = registry.fault(&head.kind.0) else {
-            let hint = params::hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
-            reader.problem(
+            let hint =
+                params::unknown_name_hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
+            reader.add_problem(
                 &format!("{section}.kind"),
                 format!("unknown fault `{}`{hint}", head.kind.0),
             );
@@ -208,21 +209,21 @@ impl FaultSpec {
             (defaulted.value, head.on.0) = (default_target.to_string(), default_target.to_string());
         }
         let mut on = Selector::parse(&head.on.0, nodes)
-            .map_err(|why| reader.problem(&format!("{section}.on"), why));
+            .map_err(|why| reader.add_problem(&format!("{section}.on"), why));
         let times = parse_count_range(&head.times.0, 1, 1000)
-            .map_err(|why| reader.problem(&format!("{section}.times"), why));
-        let lasts = Lasts::parse(&head.lasts.0, swarm)
-            .map_err(|why| reader.problem(&format!("{section}.lasts"), why));
+            .map_err(|why| reader.add_problem(&format!("{section}.times"), why));
+        let lasts = FaultDurationSpec::parse(&head.lasts.0, swarm)
+            .map_err(|why| reader.add_problem(&format!("{section}.lasts"), why));
         let when = WhenSpec::read(reader, registry, &section, nodes);
         let mut given = Params::new();
-        let (group_fields, plain_fields): (Vec<Field>, Vec<Field>) =
-            definition.fields.iter().cloned().partition(|field| field.kind == Between::KIND);
+        let (group_fields, plain_fields): (Vec<SettingField>, Vec<SettingField>) =
+            definition.fields.iter().cloned().partition(|field| field.kind == HostGroups::KIND);
         reader.fields(&section, "", &plain_fields, &mut |name, text| {
             given.insert(name.to_string(), text.to_string());
-            params::check(definition, name, text)
+            params::validate_param_spec(definition, name, text)
         });
         for field in group_fields {
-            if let Some(between) = Between::read(reader, &section, field.name, nodes) {
+            if let Some(between) = HostGroups::read(reader, &section, field.name, nodes) {
                 given.insert(field.name.to_string(), between.show());
                 on = Ok(Selector::Named(between.0.concat()));
             }
@@ -235,8 +236,8 @@ impl FaultSpec {
         // A fault with `nth = "each"` has no limit unless `times` is set.
         let key = format!("{section}.times");
         let bound = reader.effective.iter_mut().rfind(|e| e.key == key && e.origin == "default");
-        if let Some(bound) = bound.filter(|_| when.is_each()) {
-            (bound.value, times) = ("each".to_string(), (EACH, EACH));
+        if let Some(bound) = bound.filter(|_| when.fires_every_occurrence()) {
+            (bound.value, times) = ("each".to_string(), (EACH_OCCURRENCE, EACH_OCCURRENCE));
         }
         Some(FaultSpec {
             kind: head.kind.0,
@@ -251,18 +252,26 @@ impl FaultSpec {
 
     /// Samples the planned faults of this entry and appends them to `out`. `index` is the entry's
     /// position in the scenario.
-    fn draw(&self, draws: &Draws, swarm: &Swarm, index: u64, out: &mut Vec<Drawn>) {
+    fn sample_faults(
+        &self,
+        draws: &RandomStreams,
+        swarm: &Swarm,
+        index: u64,
+        out: &mut Vec<PlannedFault>,
+    ) {
         let mut rng = draws.stream("plan", index, 0);
         if swarm.is_off(draws, &self.kind) || !rng.chance(self.chance.0) {
             return;
         }
         let times = rng.between(self.times.0, self.times.1);
-        let count = if self.when.is_each() { 1 } else { times };
+        let count = if self.when.fires_every_occurrence() { 1 } else { times };
         for n in 1..=count {
             let mut rng = draws.stream("plan", index, n);
             let params = &self.params;
-            let params =
-                params.iter().map(|(k, v)| (k.clone(), params::draw(&mut rng, v))).collect();
+            let params = params
+                .iter()
+                .map(|(k, v)| (k.clone(), params::sample_param_value(&mut rng, v)))
+                .collect();
             let when = match &self.when {
                 WhenSpec::At(span) => When::At(sample_span(&mut rng, *span)),
                 WhenSpec::Event { word, on, nth, after } => When::Event {
@@ -276,17 +285,17 @@ impl FaultSpec {
             let on = self.on.clone();
             let lasts = self.lasts.draw(&mut rng, swarm);
             let each = match &self.when {
-                WhenSpec::Event { nth: (EACH, _), after, .. } => {
-                    Some(Recurrence { times, after: (nanos(after.min), nanos(after.max)) })
+                WhenSpec::Event { nth: (EACH_OCCURRENCE, _), after, .. } => {
+                    Some(FaultRecurrence { times, after: (nanos(after.min), nanos(after.max)) })
                 }
                 _ => None,
             };
-            out.push(Drawn { kind, params, on, when, lasts, origin: (index, n), each });
+            out.push(PlannedFault { kind, params, on, when, lasts, origin: (index, n), each });
         }
     }
 }
 
-fn sample_span(rng: &mut Rng, span: Span) -> Time {
+fn sample_span(rng: &mut Rng, span: DurationRange) -> Time {
     rng.between(nanos(span.min), nanos(span.max))
 }
 
@@ -301,7 +310,7 @@ pub enum When {
         word: String,
         /// The host whose events count, or `None` for any host.
         on: Option<String>,
-        /// The occurrence that triggers the fault (1 = first), or `EACH`.
+        /// The occurrence that triggers the fault (1 = first), or `EACH_OCCURRENCE`.
         nth: u64,
         /// The delay between the event and the fault.
         after: Time,
@@ -311,14 +320,14 @@ pub enum When {
 impl When {
     /// Formats the trigger for display, such as `booted #3 on n1 + 5.000 ms`.
     pub fn show(&self) -> String {
-        let time = |ns: Time| format!("{} ms", host::unit::millis(ns));
+        let time = |ns: Time| format!("{} ms", host::unit::show_millis(ns));
         match self {
             When::At(ns) => format!("load + {}", time(*ns)),
-            When::Event { word, .. } if Condition::parse(word).is_some() => word.clone(),
+            When::Event { word, .. } if MetricCondition::parse(word).is_some() => word.clone(),
             When::Event { word, on, nth, after } => {
                 let on = on.as_ref().map_or(String::new(), |host| format!(" on {host}"));
                 match *nth {
-                    EACH => format!("each {word}{on}"),
+                    EACH_OCCURRENCE => format!("each {word}{on}"),
                     nth => format!("{word} #{nth}{on} + {}", time(*after)),
                 }
             }
@@ -328,7 +337,7 @@ impl When {
 
 /// A planned fault whose ranges have been sampled but which has not fired yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Drawn {
+pub struct PlannedFault {
     /// The name of the fault.
     pub kind: String,
     /// The sampled parameters.
@@ -343,13 +352,13 @@ pub struct Drawn {
     /// fault's random streams.
     pub origin: (u64, u64),
     /// The limit and delay range, if the fault fires at every occurrence of its event.
-    pub each: Option<Recurrence>,
+    pub each: Option<FaultRecurrence>,
 }
 
-impl Drawn {
+impl PlannedFault {
     /// Returns the single planned fault for occurrence `n` of an `nth = "each"` trigger.
-    pub(crate) fn at_occurrence(&self, n: u64, delay: Time) -> Drawn {
-        let mut fault = Drawn { origin: (self.origin.0, n), each: None, ..self.clone() };
+    pub(crate) fn at_occurrence(&self, n: u64, delay: Time) -> PlannedFault {
+        let mut fault = PlannedFault { origin: (self.origin.0, n), each: None, ..self.clone() };
         if let When::Event { nth, after, .. } = &mut fault.when {
             (*nth, *after) = (n, delay);
         }
@@ -359,7 +368,7 @@ impl Drawn {
 
 /// A fault as it actually fired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fired {
+pub struct FiredFault {
     /// The name of the fault.
     pub kind: String,
     /// The parameters that it fired with.
@@ -395,9 +404,9 @@ pub enum LatencyMode {
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// Planned faults whose targets and triggers are resolved during the run.
-    pub drawn: Vec<Drawn>,
+    pub drawn: Vec<PlannedFault>,
     /// Faults to replay exactly.
-    pub exact: Vec<Fired>,
+    pub exact: Vec<FiredFault>,
     /// The client operations to skip.
     pub mask: Mask,
     /// Whether link and disk latencies are random or constant.
@@ -411,15 +420,15 @@ pub struct Plan {
     /// The point at which a plan file's run branched from that seed.
     pub branch: Option<Branch>,
     /// The expected result of a saved plan, and the settings that produced it.
-    pub expect: Option<Expect>,
+    pub expect: Option<ExpectedOutcome>,
 }
 
 impl Plan {
     /// Samples the plan of a seed.
-    pub fn draw(specs: &[FaultSpec], swarm: &Swarm, draws: &Draws) -> Plan {
+    pub fn draw(specs: &[FaultSpec], swarm: &Swarm, draws: &RandomStreams) -> Plan {
         let mut drawn = Vec::new();
         for (index, spec) in specs.iter().enumerate() {
-            spec.draw(draws, swarm, index as u64, &mut drawn);
+            spec.sample_faults(draws, swarm, index as u64, &mut drawn);
         }
         Plan { drawn, ..Plan::default() }
     }
@@ -427,18 +436,38 @@ impl Plan {
     /// Returns the number of acknowledged operations below which the run is vacuous, given the
     /// scenario's `min_acks`. A plan that deliberately reduces the workload needs at most one.
     pub fn min_acks(&self, required: u64) -> u64 {
-        if self.is_whole() { required } else { required.min(1) }
+        if self.runs_full_workload() { required } else { required.min(1) }
     }
 
     /// Whether the plan runs the scenario's full workload, without skipping operations or ending
     /// early.
-    pub fn is_whole(&self) -> bool {
+    pub fn runs_full_workload(&self) -> bool {
         self.load.is_none() && self.mask == Mask::default()
+    }
+
+    /// The released name of [`Self::runs_full_workload`].
+    #[doc(hidden)]
+    pub fn is_whole(&self) -> bool {
+        self.runs_full_workload()
     }
 }
 
 // Released names.
 #[doc(hidden)]
+pub use self::EACH_OCCURRENCE as EACH;
+#[doc(hidden)]
+pub use self::ExpectedOutcome as Expect;
+#[doc(hidden)]
+pub use self::FaultDurationSpec as Lasts;
+#[doc(hidden)]
+pub use self::FaultRecurrence as Each;
+#[doc(hidden)]
+pub use self::FiredFault as Fired;
+#[doc(hidden)]
+pub use self::HostGroups as Between;
+#[doc(hidden)]
 pub use self::LatencyMode as Sky;
 #[doc(hidden)]
-pub use self::Recurrence as Each;
+pub use self::PlannedFault as Drawn;
+#[doc(hidden)]
+pub use self::shrink_candidates as simpler;

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use host::Work;
 use host::settings::{Setting, Settings};
-use host::unit::{Quantiles, Rate, Ratio, Size, Span, nanos};
+use host::unit::{DurationRange, Quantiles, Rate, Ratio, Size, nanos};
 
-use crate::doc::{Item, Reader, Value};
+use crate::doc::{LocatedValue, RawValue, SettingsReader};
 use crate::model::memory::{Collector, MemoryParams};
 
 /// Constants that a profile may omit. By default the kernel's retransmission timeouts are Linux's,
@@ -77,7 +77,7 @@ host::settings! {
         /// The number of files that a disk serves in parallel, each at the full bandwidth.
         disk_lanes: u64 = "1", "1..64";
         /// The time from power-on until the node's process starts.
-        boot_time: Span = "0ns", "0ns..1h";
+        boot_time: DurationRange = "0ns", "0ns..1h";
         /// The maximum drift of each host's monotonic clock from true time, in parts per million.
         clock_drift_ppm: u64 = "0", "0..100000";
         /// The maximum offset of each host's wall clock from true time.
@@ -134,7 +134,7 @@ impl Hardware {
 
     /// Removes jitter: replaces the link, fsync, thread wake-up and timer latency distributions
     /// with their medians.
-    pub fn calm(&mut self) {
+    pub fn remove_jitter(&mut self) {
         for distribution in [
             &mut self.link_latency,
             &mut self.disk_sync,
@@ -144,11 +144,17 @@ impl Hardware {
             *distribution = Quantiles::constant(Duration::from_nanos(distribution.at_ppm(500_000)));
         }
     }
+
+    /// The released name of [`Self::remove_jitter`].
+    #[doc(hidden)]
+    pub fn calm(&mut self) {
+        self.remove_jitter()
+    }
 }
 
 /// The CPU cost of a kind of work: `base + bytes * per_mb / 1 MB`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Price {
+pub struct CpuCost {
     /// The fixed cost, in nanoseconds.
     pub base_ns: u64,
     /// The cost per 1,000,000 bytes, in nanoseconds.
@@ -182,14 +188,14 @@ pub struct Profile {
     pub hardware: Hardware,
     /// Every constant that was set explicitly, with its provenance.
     pub constants: Vec<Constant>,
-    costs: BTreeMap<String, Price>,
+    cpu_costs: BTreeMap<String, CpuCost>,
 }
 
 impl Profile {
     /// Returns how long `work` occupies its thread, in nanoseconds. Work without a configured cost
     /// is free.
     pub fn price(&self, work: Work) -> u64 {
-        let Some(price) = self.costs.get(work.kind) else { return 0 };
+        let Some(price) = self.cpu_costs.get(work.kind) else { return 0 };
         let bytes = u128::from(work.bytes) * u128::from(price.per_mb_ns) / 1_000_000;
         price.base_ns.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
@@ -211,94 +217,99 @@ impl Profile {
         {
             size.0 = (size.0 / factor).max(1);
         }
-        self.costs.values_mut().for_each(|price| price.per_mb_ns *= factor);
+        self.cpu_costs.values_mut().for_each(|price| price.per_mb_ns *= factor);
     }
 
     /// Reads the `profile` section of a scenario's document.
-    pub fn read(reader: &mut Reader<'_>) -> Profile {
+    pub fn read(reader: &mut SettingsReader<'_>) -> Profile {
         let hardware = reader.settings("profile", ".value");
         let has_profile = reader.doc.has_table("profile");
-        reader.one("profile", "measured");
-        reader.note("profile.measured");
+        reader.read_scalar("profile", "measured");
+        reader.record_effective("profile.measured");
         for field in Hardware::fields() {
             let is_set = reader.doc.get(&format!("profile.{}.value", field.name)).is_some();
             if has_profile && !is_set && !OPTIONAL_CONSTANTS.contains(&field.name) {
                 let text = format!("the profile is missing `{}`: {}", field.name, field.about);
-                reader.problem("profile", text);
+                reader.add_problem("profile", text);
             }
         }
-        let mut costs = BTreeMap::new();
+        let mut cpu_costs = BTreeMap::new();
         for kind in reader.doc.children("profile.cost") {
-            let mut price = Price::default();
+            let mut price = CpuCost::default();
             let section = format!("profile.cost.{kind}");
             for (name, slot) in [("base", &mut price.base_ns), ("per_mb", &mut price.per_mb_ns)] {
-                let key = reader.expect(&section, name);
-                if let Some(text) = reader.one(&key, "value") {
+                let key = reader.declare_key(&section, name);
+                if let Some(text) = reader.read_scalar(&key, "value") {
                     match <Duration as Setting>::parse(&text, "0ns..1h") {
                         Ok(d) => *slot = nanos(d),
-                        Err(why) => reader.problem(&format!("{key}.value"), why),
+                        Err(why) => reader.add_problem(&format!("{key}.value"), why),
                     }
-                    reader.note(&format!("{key}.value"));
+                    reader.record_effective(&format!("{key}.value"));
                 }
             }
-            costs.insert(kind, price);
+            cpu_costs.insert(kind, price);
         }
         reader.accept_below("profile.claims");
-        let is_set = constant_paths(reader);
-        let constants = is_set.iter().map(|path| read_constant(reader, path)).collect();
-        Profile { hardware, constants, costs }
+        let is_set = profile_constant_paths(reader);
+        let constants = is_set.iter().map(|path| read_profile_constant(reader, path)).collect();
+        Profile { hardware, constants, cpu_costs }
     }
 }
 
 /// Returns the path of every table under `profile` that has a `value`.
-fn constant_paths(reader: &Reader<'_>) -> Vec<String> {
+fn profile_constant_paths(reader: &SettingsReader<'_>) -> Vec<String> {
     let below = reader.doc.keys().filter(|k| k.starts_with("profile."));
     below.filter_map(|k| k.strip_suffix(".value")).map(str::to_string).collect()
 }
 
 /// Reads a constant. One that comes from a file must have `about`, `origin` and `fitted_on`.
-fn read_constant(reader: &mut Reader<'_>, path: &str) -> Constant {
+fn read_profile_constant(reader: &mut SettingsReader<'_>, path: &str) -> Constant {
     let item = reader.doc.get(&format!("{path}.value")).cloned();
     let from_file = item.as_ref().is_some_and(|i| i.place != "--set");
     for name in ["about", "origin"] {
-        if reader.one(path, name).is_none() && from_file {
-            reader.problem(path, format!("this constant is missing the key `{name}`"));
+        if reader.read_scalar(path, name).is_none() && from_file {
+            reader.add_problem(path, format!("this constant is missing the key `{name}`"));
         }
     }
-    let key = reader.expect(path, "fitted_on");
+    let key = reader.declare_key(path, "fitted_on");
     let fitted_on = match reader.doc.get(&key).map(|i| i.value.clone()) {
-        Some(Value::Many(rows)) => rows,
+        Some(RawValue::Many(rows)) => rows,
         _ if from_file => {
             let why = "this constant needs `fitted_on = [rows]`; use `[]` if it is not fitted";
-            reader.problem(path, why);
+            reader.add_problem(path, why);
             Vec::new()
         }
         _ => Vec::new(),
     };
     let name = path.strip_prefix("profile.").unwrap_or(path).to_string();
     let (value, place) = match item {
-        Some(Item { value: Value::One(value), place }) => (value, place),
-        Some(Item { place, .. }) => (String::new(), place),
+        Some(LocatedValue { value: RawValue::One(value), place }) => (value, place),
+        Some(LocatedValue { place, .. }) => (String::new(), place),
         None => (String::new(), String::new()),
     };
     Constant { name, value, fitted_on, place }
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::CpuCost as Price;
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doc::Doc;
+    use crate::doc::TomlDoc;
 
-    const SSD_LAN: &str = include_str!("../../profiles/ssd_lan.toml");
+    const SSD_LAN_PROFILE_TOML: &str = include_str!("../../profiles/ssd_lan.toml");
 
     /// Reads `ssd_lan` without the constant `name`. Returns the profile and the error messages.
-    fn without(name: &str) -> (Profile, Vec<String>) {
-        let (before, after) =
-            SSD_LAN.split_once(&format!("[{name}]\n")).expect("the profile has the constant");
+    fn read_profile_without(name: &str) -> (Profile, Vec<String>) {
+        let (before, after) = SSD_LAN_PROFILE_TOML
+            .split_once(&format!("[{name}]\n"))
+            .expect("the profile has the constant");
         let (_, after) = after.split_once("\n[").expect("the constant is not the last table");
-        let doc = Doc::parse("mine.toml", &format!("{before}[{after}"), "profile");
+        let doc = TomlDoc::parse("mine.toml", &format!("{before}[{after}"), "profile");
         let doc = doc.unwrap_or_else(|problems| panic!("{problems:?}"));
-        let mut reader = Reader::new(&doc);
+        let mut reader = SettingsReader::new(&doc);
         let profile = Profile::read(&mut reader);
         (profile, reader.problems.into_iter().map(|problem| problem.text).collect())
     }
@@ -306,13 +317,13 @@ mod tests {
     #[test]
     fn only_optional_constants_may_be_omitted() {
         for name in &OPTIONAL_CONSTANTS[..2] {
-            let (profile, problems) = without(name);
+            let (profile, problems) = read_profile_without(name);
             assert_eq!(problems, [""; 0], "{name}");
             let hw = &profile.hardware;
             let linux_defaults = (Duration::from_secs(1), Duration::from_secs(120));
             assert_eq!((hw.link_retransmit_dial, hw.link_retransmit_max), linux_defaults);
         }
-        let (_, problems) = without("link_retransmit");
+        let (_, problems) = read_profile_without("link_retransmit");
         assert!(
             problems[0].starts_with("the profile is missing `link_retransmit`"),
             "{problems:?}"

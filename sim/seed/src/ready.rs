@@ -13,32 +13,32 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use crate::Time;
 
 /// The range of virtual time that one poll takes.
-const POLL_NS: std::ops::Range<Time> = 50..100;
+const POLL_DURATION_RANGE_NS: std::ops::Range<Time> = 50..100;
 
 /// The id of something that the executor polls: the engine or a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Runner(usize);
+pub(crate) struct RunnerId(usize);
 
-impl Runner {
-    pub const ENGINE: Runner = Runner(0);
+impl RunnerId {
+    pub const ENGINE: RunnerId = RunnerId(0);
 
-    pub fn for_task(task: u64) -> Runner {
-        Runner(task as usize + 1)
+    pub fn for_task(task: u64) -> RunnerId {
+        RunnerId(task as usize + 1)
     }
 
     /// The task id, or `None` for the engine.
-    pub fn task(self) -> Option<u64> {
+    pub fn task_id(self) -> Option<u64> {
         (self.0 as u64).checked_sub(1)
     }
 
     pub fn wake(self) {
-        READY.with_borrow_mut(|ready| ready.wake(self));
+        RUN_QUEUE.with_borrow_mut(|ready| ready.wake(self));
     }
 
     /// Wakes this runner through its `Waker`. madsim's timers and tasks may call this between two
     /// polls.
     pub fn wake_from_waker(self) {
-        READY.with_borrow_mut(|ready| {
+        RUN_QUEUE.with_borrow_mut(|ready| {
             ready.woken_by_madsim |= !ready.is_polling;
             ready.wake(self);
         });
@@ -46,7 +46,7 @@ impl Runner {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum RunnerState {
     Waiting,
     Ready,
     Running,
@@ -56,12 +56,12 @@ enum State {
 
 /// The run queue and the state of every runner.
 pub(crate) struct RunQueue {
-    queue: Vec<Runner>,
-    states: Vec<State>,
+    ready_runners: Vec<RunnerId>,
+    runner_states: Vec<RunnerState>,
     /// Decides the schedule. It is separate from madsim's generator, which node code also uses.
-    rng: Option<Xoshiro256PlusPlus>,
+    schedule_rng: Option<Xoshiro256PlusPlus>,
     /// Set while the executor has yielded to madsim.
-    executor: Option<Waker>,
+    executor_waker: Option<Waker>,
     is_polling: bool,
     /// Whether a task was ever woken between two polls, which only madsim's timers and tasks can
     /// do.
@@ -69,60 +69,64 @@ pub(crate) struct RunQueue {
 }
 
 thread_local! {
-    pub(crate) static READY: RefCell<RunQueue> = const { RefCell::new(RunQueue::new()) };
+    pub(crate) static RUN_QUEUE: RefCell<RunQueue> = const { RefCell::new(RunQueue::new()) };
 }
 
 impl RunQueue {
     const fn new() -> RunQueue {
         RunQueue {
-            queue: Vec::new(),
-            states: Vec::new(),
-            rng: None,
-            executor: None,
+            ready_runners: Vec::new(),
+            runner_states: Vec::new(),
+            schedule_rng: None,
+            executor_waker: None,
             is_polling: false,
             woken_by_madsim: false,
         }
     }
 
     /// Resets the queue for a new run, in which the engine is polled first.
-    pub fn begin(&mut self, seed: u64) {
+    pub fn reset_for_run(&mut self, seed: u64) {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         // To reproduce madsim's schedule for this seed, consume the two values that madsim samples
         // first: a start date and the choice of its main task.
         rng.gen_range(0..365 * 24 * 3600_u64);
         rng.gen_range(0..1_usize);
-        *self = RunQueue { states: vec![State::Running], rng: Some(rng), ..RunQueue::new() };
+        *self = RunQueue {
+            runner_states: vec![RunnerState::Running],
+            schedule_rng: Some(rng),
+            ..RunQueue::new()
+        };
     }
 
-    fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
-        self.rng.as_mut().expect("the run has started")
+    fn schedule_rng(&mut self) -> &mut Xoshiro256PlusPlus {
+        self.schedule_rng.as_mut().expect("the run has started")
     }
 
     /// Samples the virtual duration of one poll.
     #[inline(always)]
     pub fn sample_poll_ns(&mut self) -> Time {
-        self.rng().gen_range(POLL_NS)
+        self.schedule_rng().gen_range(POLL_DURATION_RANGE_NS)
     }
 
     /// Discards one random number, so that the rest of the run is scheduled differently.
-    pub fn reshuffle(&mut self) {
-        self.rng().next_u64();
+    pub fn perturb_schedule(&mut self) {
+        self.schedule_rng().next_u64();
     }
 
     /// Wakes `executor` when the next runner becomes ready.
-    pub fn notify_executor(&mut self, executor: &Waker) {
-        self.executor = Some(executor.clone());
+    pub fn register_executor_waker(&mut self, executor: &Waker) {
+        self.executor_waker = Some(executor.clone());
     }
 
     /// Clears the executor's waker, because the executor is running and needs no notification.
-    pub fn forget_executor(&mut self) {
-        self.executor = None;
+    pub fn clear_executor_waker(&mut self) {
+        self.executor_waker = None;
     }
 
     /// Wakes the executor if it has yielded to madsim.
     #[inline]
     pub fn wake_executor(&mut self) {
-        if let Some(executor) = self.executor.take() {
+        if let Some(executor) = self.executor_waker.take() {
             executor.wake();
         }
     }
@@ -132,37 +136,37 @@ impl RunQueue {
     }
 
     /// Registers a new task and queues it.
-    pub fn add_task(&mut self, runner: Runner) {
-        assert_eq!(runner.0, self.states.len(), "task ids must be consecutive");
-        self.states.push(State::Waiting);
+    pub fn add_task(&mut self, runner: RunnerId) {
+        assert_eq!(runner.0, self.runner_states.len(), "task ids must be consecutive");
+        self.runner_states.push(RunnerState::Waiting);
         self.wake(runner);
     }
 
-    fn wake(&mut self, runner: Runner) {
-        let state = &mut self.states[runner.0];
+    fn wake(&mut self, runner: RunnerId) {
+        let state = &mut self.runner_states[runner.0];
         match *state {
-            State::Waiting => {
-                *state = State::Ready;
-                self.queue.push(runner);
+            RunnerState::Waiting => {
+                *state = RunnerState::Ready;
+                self.ready_runners.push(runner);
                 self.wake_executor();
             }
-            State::Running => *state = State::RunningAndWoken,
-            State::Ready | State::RunningAndWoken | State::Finished => {}
+            RunnerState::Running => *state = RunnerState::RunningAndWoken,
+            RunnerState::Ready | RunnerState::RunningAndWoken | RunnerState::Finished => {}
         }
     }
 
     /// Whether no runner is ready.
     pub fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.ready_runners.is_empty()
     }
 
     /// Removes a random runner from the queue and marks it as running.
     #[inline(always)]
-    pub fn pick(&mut self) -> Runner {
-        let count = self.queue.len();
-        let index = self.rng().gen_range(0..count);
-        let runner = self.queue.swap_remove(index);
-        self.states[runner.0] = State::Running;
+    pub fn pop_random(&mut self) -> RunnerId {
+        let count = self.ready_runners.len();
+        let index = self.schedule_rng().gen_range(0..count);
+        let runner = self.ready_runners.swap_remove(index);
+        self.runner_states[runner.0] = RunnerState::Running;
         runner
     }
 
@@ -172,10 +176,12 @@ impl RunQueue {
     }
 
     /// Records the end of a poll. `finished` means that the runner will not be polled again.
-    pub fn end_poll(&mut self, runner: Runner, finished: bool) {
+    pub fn end_poll(&mut self, runner: RunnerId, finished: bool) {
         self.is_polling = false;
-        let next_state = if finished { State::Finished } else { State::Waiting };
-        if std::mem::replace(&mut self.states[runner.0], next_state) == State::RunningAndWoken {
+        let next_state = if finished { RunnerState::Finished } else { RunnerState::Waiting };
+        if std::mem::replace(&mut self.runner_states[runner.0], next_state)
+            == RunnerState::RunningAndWoken
+        {
             self.wake(runner);
         }
     }
@@ -188,16 +194,16 @@ mod tests {
     #[test]
     fn wakeups_coalesce_and_finished_task_is_not_queued() {
         let mut ready = RunQueue::new();
-        let task = Runner::for_task(0);
-        ready.begin(0);
+        let task = RunnerId::for_task(0);
+        ready.reset_for_run(0);
         ready.add_task(task);
         ready.wake(task);
-        ready.end_poll(Runner::ENGINE, false);
-        assert_eq!((ready.queue.len(), ready.pick()), (1, task));
+        ready.end_poll(RunnerId::ENGINE, false);
+        assert_eq!((ready.ready_runners.len(), ready.pop_random()), (1, task));
         ready.wake(task);
         assert!(ready.is_empty(), "a running task must not be queued");
         ready.end_poll(task, false);
-        assert_eq!((ready.queue.len(), ready.pick()), (1, task));
+        assert_eq!((ready.ready_runners.len(), ready.pop_random()), (1, task));
         ready.wake(task);
         ready.end_poll(task, true);
         ready.wake(task);

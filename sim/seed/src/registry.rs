@@ -9,13 +9,13 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use host::settings::{Field, Settings, nearest};
+use host::settings::{SettingField, Settings, suggest_spelling};
 use host::{Calibration, Host, Members};
 
 use crate::check::Check;
-pub use crate::check::Property;
+pub use crate::check::PropertyKind;
 #[doc(hidden)]
-pub use crate::check::Property as Claim;
+pub use crate::check::PropertyKind as Claim;
 use crate::event::{ClientEvent, KernelEvent};
 use crate::fault::Fault;
 use crate::workload::Workload;
@@ -29,8 +29,8 @@ pub type NodeFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 /// Boots a node on a host.
 pub type Boot = Arc<dyn Fn(Host, Members) -> NodeFuture + Send + Sync>;
 
-type MakeResult<T> = Result<T, (String, String)>;
-type Factory<T> = Box<dyn Fn(&Params) -> MakeResult<T> + Send + Sync>;
+type FactoryResult<T> = Result<T, (String, String)>;
+type Factory<T> = Box<dyn Fn(&Params) -> FactoryResult<T> + Send + Sync>;
 type HostCountValidator = Box<dyn Fn(&Params, u64) -> Result<(), String> + Send + Sync>;
 
 /// The definition of a node, workload or fault: its name, its parameters and its constructor.
@@ -40,7 +40,7 @@ pub struct Definition<T> {
     /// A description in a sentence or two.
     pub about: &'static str,
     /// The parameters that it accepts.
-    pub fields: Vec<Field>,
+    pub fields: Vec<SettingField>,
     /// The names of the events that it emits. Only for nodes and workloads.
     pub events: &'static [&'static [&'static str]],
     /// The bugs that `--plant` can inject, as (name, description). Only for nodes.
@@ -52,7 +52,7 @@ pub struct Definition<T> {
     pub promises: &'static [&'static str],
     /// The default of `duration_jitter`. Only for nodes.
     pub(crate) duration_jitter: Option<&'static str>,
-    make: Factory<T>,
+    factory: Factory<T>,
     host_count_validator: Option<HostCountValidator>,
 }
 
@@ -60,10 +60,10 @@ impl<T> Definition<T> {
     fn new<C: Settings>(
         word: &'static str,
         about: &'static str,
-        make: impl Fn(&Params) -> MakeResult<T> + Send + Sync + 'static,
+        make: impl Fn(&Params) -> FactoryResult<T> + Send + Sync + 'static,
     ) -> Definition<T> {
         let fields = C::fields();
-        let make = Box::new(make);
+        let factory = Box::new(make);
         let events = &[];
         let plants = &[];
         let dated = false;
@@ -79,22 +79,30 @@ impl<T> Definition<T> {
             dated,
             promises,
             duration_jitter,
-            make,
+            factory,
             host_count_validator: fits,
         }
     }
 
     /// Constructs an instance. The error is (parameter, message), where the parameter is empty if
     /// the combination of values is invalid.
-    pub fn make(&self, params: &Params) -> MakeResult<T> {
-        (self.make)(params)
+    pub fn make(&self, params: &Params) -> FactoryResult<T> {
+        (self.factory)(params)
     }
 
     /// Constructs an instance from `params` overridden by `changes`.
-    pub(crate) fn make_with_changes(&self, params: &Params, changes: &Params) -> Result<T, String> {
+    pub(crate) fn make_with_overrides(
+        &self,
+        params: &Params,
+        changes: &Params,
+    ) -> Result<T, String> {
         let names = || self.fields.iter().map(|field| field.name);
         if let Some(key) = changes.keys().find(|key| !names().any(|name| name == *key)) {
-            return Err(format!("`{}`: {}", self.word, unknown("setting", key, names())));
+            return Err(format!(
+                "`{}`: {}",
+                self.word,
+                unknown_name_error("setting", key, names())
+            ));
         }
         let all = params.clone().into_iter().chain(changes.clone()).collect();
         self.make(&all)
@@ -102,20 +110,35 @@ impl<T> Definition<T> {
     }
 
     /// Validates the value of one parameter, ignoring constraints that involve the others.
-    pub fn takes(&self, name: &str, text: &str) -> Result<(), String> {
+    pub fn validate_param(&self, name: &str, text: &str) -> Result<(), String> {
         match self.make(&Params::from([(name.to_string(), text.to_string())])) {
             Err((key, why)) if !key.is_empty() => Err(why),
             _ => Ok(()),
         }
     }
 
+    /// The released name of [`Self::validate_param`].
+    #[doc(hidden)]
+    pub fn takes(&self, name: &str, text: &str) -> Result<(), String> {
+        self.validate_param(name, text)
+    }
+
     /// Validates the parameters for a cluster of `hosts` hosts.
-    pub fn fits(&self, params: &Params, hosts: u64) -> Result<(), String> {
+    pub fn validate_host_count(&self, params: &Params, hosts: u64) -> Result<(), String> {
         self.host_count_validator.as_ref().map_or(Ok(()), |fits| fits(params, hosts))
     }
 
+    /// The released name of [`Self::validate_host_count`].
+    #[doc(hidden)]
+    pub fn fits(&self, params: &Params, hosts: u64) -> Result<(), String> {
+        self.validate_host_count(params, hosts)
+    }
+
     /// Adds a function that validates the settings against the number of hosts.
-    pub fn fitting<C: Settings>(self, fits: fn(&C, u64) -> Result<(), String>) -> Definition<T> {
+    pub fn with_host_count_validator<C: Settings>(
+        self,
+        fits: fn(&C, u64) -> Result<(), String>,
+    ) -> Definition<T> {
         let fits = move |params: &Params, hosts| {
             let config = parse_settings(params).map_err(|(_, why)| why)?;
             fits(&config, hosts)
@@ -123,16 +146,34 @@ impl<T> Definition<T> {
         Definition { host_count_validator: Some(Box::new(fits)), ..self }
     }
 
+    /// The released name of [`Self::with_host_count_validator`].
+    #[doc(hidden)]
+    pub fn fitting<C: Settings>(self, fits: fn(&C, u64) -> Result<(), String>) -> Definition<T> {
+        self.with_host_count_validator(fits)
+    }
+
     /// Marks a node or workload whose events contain wall-clock time. Its runs are identical only
     /// if they use the same simulated date.
-    pub fn dated(self) -> Definition<T> {
+    pub fn with_wall_clock_events(self) -> Definition<T> {
         Definition { dated: true, ..self }
+    }
+
+    /// The released name of [`Self::with_wall_clock_events`].
+    #[doc(hidden)]
+    pub fn dated(self) -> Definition<T> {
+        self.with_wall_clock_events()
     }
 
     /// Sets the node's default checks: `always` and `eventually` checks, written as in `[check]`.
     /// They apply to a scenario that sets neither list.
-    pub fn promising(self, promises: &'static [&'static str]) -> Definition<T> {
+    pub fn with_default_checks(self, promises: &'static [&'static str]) -> Definition<T> {
         Definition { promises, ..self }
+    }
+
+    /// The released name of [`Self::with_default_checks`].
+    #[doc(hidden)]
+    pub fn promising(self, promises: &'static [&'static str]) -> Definition<T> {
+        self.with_default_checks(promises)
     }
 
     /// Sets the default `duration_jitter` for scenarios that use this node.
@@ -142,22 +183,26 @@ impl<T> Definition<T> {
 }
 
 /// The events that a trigger can wait for in any scenario.
-pub(crate) fn simulator_events() -> impl Iterator<Item = &'static str> {
+pub(crate) fn simulator_event_names() -> impl Iterator<Item = &'static str> {
     KernelEvent::WORDS.iter().chain(DiskEvent::NAMES).chain(ClientEvent::WORDS).copied()
 }
 
 /// Returns `; did you mean ...?` if one of `words` is a close match for `word`, or an empty string.
-pub fn near<'a>(word: &str, words: impl IntoIterator<Item = &'a str>) -> String {
-    nearest(word, words).map_or(String::new(), |near| format!("; did you mean `{near}`?"))
+pub fn did_you_mean<'a>(word: &str, words: impl IntoIterator<Item = &'a str>) -> String {
+    suggest_spelling(word, words).map_or(String::new(), |near| format!("; did you mean `{near}`?"))
 }
 
 /// Formats the error for an unknown name, with a suggestion if there is a close match. `what` is
 /// the category, such as `check`.
-pub fn unknown<'a>(what: &str, word: &str, words: impl IntoIterator<Item = &'a str>) -> String {
-    format!("unknown {what} `{word}`{}", near(word, words))
+pub fn unknown_name_error<'a>(
+    what: &str,
+    word: &str,
+    words: impl IntoIterator<Item = &'a str>,
+) -> String {
+    format!("unknown {what} `{word}`{}", did_you_mean(word, words))
 }
 
-fn parse_settings<S: Settings>(params: &Params) -> MakeResult<S> {
+fn parse_settings<S: Settings>(params: &Params) -> FactoryResult<S> {
     let mut settings = S::default();
     for (key, text) in params {
         settings.set(key, text).map_err(|why| (key.clone(), why))?;
@@ -237,13 +282,13 @@ pub struct CheckDefinition {
     /// The property that it checks, in English.
     pub about: &'static str,
     /// The kind of property, such as `always` or `eventually`.
-    pub claim: Property,
+    pub claim: PropertyKind,
     /// Constructs the check from its optional argument in parentheses.
     pub make: MakeCheck,
 }
 
 /// A file that is compiled into the program: (name without extension, contents).
-pub type Builtin = (&'static str, &'static str);
+pub type EmbeddedFile = (&'static str, &'static str);
 
 /// Everything that a scenario or a command can refer to by name.
 #[derive(Default)]
@@ -257,13 +302,13 @@ pub struct Registry {
     /// The checks that judge a run.
     pub checks: Vec<CheckDefinition>,
     /// The built-in scenarios.
-    pub scenarios: Vec<Builtin>,
+    pub scenarios: Vec<EmbeddedFile>,
     /// The built-in studies.
-    pub studies: Vec<Builtin>,
+    pub studies: Vec<EmbeddedFile>,
     /// The built-in profiles.
-    pub profiles: Vec<Builtin>,
+    pub profiles: Vec<EmbeddedFile>,
     /// The built-in layouts of published reports.
-    pub documents: Vec<Builtin>,
+    pub documents: Vec<EmbeddedFile>,
     /// Pieces of node code whose CPU cost can be measured.
     pub calibrations: Vec<Calibration>,
     /// The metrics, as (name, description).
@@ -306,7 +351,7 @@ impl Registry {
     /// Returns the name of every event that a trigger can wait for.
     pub fn event_words(&self) -> Vec<&'static str> {
         let nodes = self.nodes.iter().flat_map(|n| n.events.concat());
-        nodes.chain(simulator_events()).collect()
+        nodes.chain(simulator_event_names()).collect()
     }
 
     /// Looks up a workload by name.
@@ -330,3 +375,11 @@ impl Registry {
 pub use self::CheckDefinition as CheckWord;
 #[doc(hidden)]
 pub use self::Definition as Word;
+#[doc(hidden)]
+pub use self::EmbeddedFile as Builtin;
+#[doc(hidden)]
+pub use self::PropertyKind as Property;
+#[doc(hidden)]
+pub use self::did_you_mean as near;
+#[doc(hidden)]
+pub use self::unknown_name_error as unknown;

@@ -23,26 +23,28 @@ use host::unit::nanos;
 use madsim::runtime::Runtime;
 
 use crate::Time;
-use crate::draw::Draws;
-use crate::engine::{Engine, PlanEntry, Setup};
-use crate::evidence::{Mistake, MistakeKind};
+use crate::draw::RandomStreams;
+use crate::engine::{Engine, EngineConfig, PlanEntry};
+use crate::evidence::{TestMistake, TestMistakeKind};
 use crate::executor;
-use crate::history::{History, Watch};
+use crate::history::{ActiveCheck, History};
 use crate::observe::RunObservers;
-use crate::outcome::{Examined, Outcome, Verdict};
-use crate::panics::{contain_panics, contained};
+use crate::outcome::{Outcome, OutcomeWithEvidence, Verdict};
+use crate::panics::{catch_node_panic, install_panic_hook};
 use crate::plan::Plan;
-use crate::registry::{Property, Registry, near, unknown};
+use crate::registry::{PropertyKind, Registry, did_you_mean, unknown_name_error};
 use crate::scenario::{Scenario, Symptom};
-use crate::shared::Plugin;
+use crate::shared::MadsimPlugin;
 use crate::unsupported;
-pub use metrics::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, poll_overhead_ppm, show};
+pub use metrics::{
+    POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric, poll_overhead_ppm,
+};
 pub use options::Options;
 
 /// The prefix of the error for a bug in the simulator itself.
-pub const PANICKED: &str = "the simulator itself panicked";
+pub const PANIC_ERROR_PREFIX: &str = "the simulator itself panicked";
 /// The prefix of the error when the OS cannot create the run's thread.
-pub const NO_THREAD: &str = "cannot start a thread for the run";
+pub const THREAD_SPAWN_ERROR_PREFIX: &str = "cannot start a thread for the run";
 
 /// Runs a scenario with one seed. A failing run is still `Ok`. `Err` means that the input is
 /// invalid or that the simulator itself failed.
@@ -61,25 +63,25 @@ pub fn run_observed(
     options: &Options,
     observers: RunObservers,
 ) -> Result<Outcome, String> {
-    examine(scenario, registry, options, observers).map(|examined| examined.outcome)
+    run_with_evidence(scenario, registry, options, observers).map(|examined| examined.outcome)
 }
 
 /// If no client succeeded, the seed is run again without faults. This distinguishes a mistake in
 /// the setup, which is `vacuous`, from a system that the faults broke.
-pub fn examine(
+pub fn run_with_evidence(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
     observers: RunObservers,
-) -> Result<Examined, String> {
-    let is_setup = |mistake: &mut Mistake| mistake.kind == MistakeKind::Setup;
+) -> Result<OutcomeWithEvidence, String> {
+    let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
     let mut examined = run_once(scenario, registry, options, observers)?;
-    let Examined { outcome, evidence } = &mut examined;
-    let Some(mut mistake) = evidence.mistake.take_if(is_setup) else { return Ok(examined) };
+    let OutcomeWithEvidence { outcome, evidence } = &mut examined;
+    let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(examined) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
         let mut fault_free = run_once(scenario, registry, &fault_free, RunObservers::default())?;
-        let Some(confirmed) = fault_free.evidence.mistake.take_if(is_setup) else {
+        let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             outcome.undecided.push("no client succeeded under this seed's faults".to_string());
             return Ok(examined);
         };
@@ -89,10 +91,10 @@ pub fn examine(
     outcome.class = None;
     outcome.violations.clear();
     // An unsupported syscall stays among the reasons: it may be the cause.
-    outcome.undecided.retain(|why| !evidence.gaps.contains(why));
+    outcome.undecided.retain(|why| !evidence.vacuity_reasons.contains(why));
     outcome.undecided.insert(0, mistake.text.clone());
-    evidence.operations.clear();
-    evidence.mistake = Some(mistake);
+    evidence.violation_operations.clear();
+    evidence.test_mistake = Some(mistake);
     Ok(examined)
 }
 
@@ -101,8 +103,8 @@ fn run_once(
     registry: &'static Registry,
     options: &Options,
     observers: RunObservers,
-) -> Result<Examined, String> {
-    let draws = Draws::new(options.seed);
+) -> Result<OutcomeWithEvidence, String> {
+    let draws = RandomStreams::new(options.seed);
     let boot = scenario.boot(registry, &draws)?;
     let mut plan = match &options.plan {
         Some(plan) => plan.clone(),
@@ -120,35 +122,35 @@ fn run_once(
             .node(&scenario.cluster.node.0)
             .expect("the node was validated with the scenario");
         if !node.plants.iter().any(|(p, _)| p == bug) {
-            let unknown = unknown("injected bug", bug, node.plants.iter().map(|p| p.0));
+            let unknown = unknown_name_error("injected bug", bug, node.plants.iter().map(|p| p.0));
             return Err(format!("node `{}`: {unknown}", node.word));
         }
     }
-    let watches = build_watches(scenario, registry, &options.mute)?;
-    let setup = setup(scenario, registry, boot, (&plan, fork_from), options, observers)?;
-    contain_panics();
+    let watches = build_active_checks(scenario, registry, &options.mute)?;
+    let setup = build_run_setup(scenario, registry, boot, (&plan, fork_from), options, observers)?;
+    install_panic_hook();
     let scenario = scenario.clone();
     let options = options.clone();
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
         .stack_size(8 << 20)
         .spawn(move || run_on_this_thread(&scenario, &options, draws, setup, watches, plan))
-        .map_err(|e| format!("{NO_THREAD}: {e}"))?;
+        .map_err(|e| format!("{THREAD_SPAWN_ERROR_PREFIX}: {e}"))?;
     thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        text.map_or(PANICKED.to_string(), |text| format!("{PANICKED}: {text}"))
+        text.map_or(PANIC_ERROR_PREFIX.to_string(), |text| format!("{PANIC_ERROR_PREFIX}: {text}"))
     })?
 }
 
-fn build_watches(
+fn build_active_checks(
     scenario: &Scenario,
     registry: &Registry,
     mute: &[String],
-) -> Result<Vec<Watch>, String> {
+) -> Result<Vec<ActiveCheck>, String> {
     for name in mute {
         if registry.check(name).is_none() {
-            let hint = near(name, registry.checks.iter().map(|c| c.word));
+            let hint = did_you_mean(name, registry.checks.iter().map(|c| c.word));
             return Err(format!("cannot mute unknown check `{name}`{hint}"));
         }
     }
@@ -157,14 +159,14 @@ fn build_watches(
         symptoms.into_iter().any(|(_, s)| *s == Symptom::Violates(name.to_string()))
     };
     let named = scenario.checks.iter().map(|c| (c.word.as_str(), c.argument.as_deref(), &*c.text));
-    let metric_checks = registry.checks.iter().filter(|c| c.claim == Property::Measures);
+    let metric_checks = registry.checks.iter().filter(|c| c.claim == PropertyKind::Measures);
     let all = named.chain(metric_checks.map(|c| (c.word, None, c.word)));
     let settings = scenario.check_settings();
     let watch = |(name, argument, text): (&str, Option<&str>, &str)| {
         let definition = registry.check(name).expect("the check was validated with the scenario");
         let mut check = (definition.make)(argument)?;
         check.configure(&settings)?;
-        Ok(Watch::new(
+        Ok(ActiveCheck::new(
             (text.to_string(), name.to_string()),
             definition.claim,
             expected(name),
@@ -174,14 +176,14 @@ fn build_watches(
     all.filter(|(name, ..)| !mute.iter().any(|m| m == name)).map(watch).collect()
 }
 
-fn setup(
+fn build_run_setup(
     scenario: &Scenario,
     registry: &'static Registry,
-    boot: crate::registry::Boot,
-    (plan, fork_from): (&Plan, usize),
+    boot_node: crate::registry::Boot,
+    (plan, first_branch_entry): (&Plan, usize),
     options: &Options,
     observers: RunObservers,
-) -> Result<Setup, String> {
+) -> Result<EngineConfig, String> {
     let mut faults = Vec::new();
     for drawn in &plan.drawn {
         let fault = make_fault(registry, &drawn.kind, &drawn.params)?;
@@ -204,41 +206,44 @@ fn setup(
     let node =
         registry.node(&scenario.cluster.node.0).expect("the node was validated with the scenario");
     let mut config = scenario.config.clone();
-    config.extend(scenario.drawn_config(&Draws::new(options.seed)));
-    Ok(Setup {
-        boot,
-        reconfigure: Box::new(move |changes| node.make_with_changes(&config, changes)),
-        workloads: loads,
-        prepare_clients: preload_clients,
-        plan: faults,
-        boot_ns: nanos(scenario.head.boot),
-        duration_ns: load_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
-        recovery_ns: nanos(scenario.head.recovery),
-        settle_ns: nanos(scenario.head.settle),
-        read_back_check: read_back_check(scenario, registry)?,
+    config.extend(scenario.drawn_config(&RandomStreams::new(options.seed)));
+    Ok(EngineConfig {
+        boot_node,
+        reconfigure_node: Box::new(move |changes| node.make_with_overrides(&config, changes)),
+        client_workloads: loads,
+        prepare_phase_clients: preload_clients,
+        fault_plan: faults,
+        boot_phase_ns: nanos(scenario.head.boot),
+        load_phase_ns: load_phase_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
+        recovery_phase_ns: nanos(scenario.head.recovery),
+        settle_phase_ns: nanos(scenario.head.settle),
+        read_back_check: check_needing_read_back(scenario, registry)?,
         final_fault: scenario.check_settings().final_fault,
-        mask: Arc::new(plan.mask.clone()),
+        operation_mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
-        bytes_max: scenario.limits.memory.0,
-        until: options.until,
-        fork: options.branch,
-        fork_from,
+        memory_bytes_max: scenario.limits.memory.0,
+        stop_at: options.until,
+        branch: options.branch,
+        first_branch_entry,
         snapshot_at: options.look_at,
-        audience: observers,
+        observers,
     })
 }
 
 /// Returns the maximum duration of the load phase for this seed: `duration`, lengthened by
 /// `duration_jitter`.
-fn load_ns(scenario: &Scenario, seed: u64) -> Time {
+fn load_phase_ns(scenario: &Scenario, seed: u64) -> Time {
     let duration_ns = nanos(scenario.head.duration);
     let max_jitter_ns = duration_ns / 1_000_000 * u64::from(scenario.duration_jitter().0);
-    duration_ns + Draws::new(seed).stream("duration jitter", 0, 0).between(0, max_jitter_ns)
+    duration_ns + RandomStreams::new(seed).stream("duration jitter", 0, 0).between(0, max_jitter_ns)
 }
 
 /// Returns the first check of the scenario that needs the final fault and the read-back phase, if
 /// any. Muting the check does not remove those phases.
-fn read_back_check(scenario: &Scenario, registry: &Registry) -> Result<Option<String>, String> {
+fn check_needing_read_back(
+    scenario: &Scenario,
+    registry: &Registry,
+) -> Result<Option<String>, String> {
     for named in &scenario.checks {
         let definition =
             registry.check(&named.word).expect("the check was validated with the scenario");
@@ -261,52 +266,53 @@ fn make_fault(
 fn run_on_this_thread(
     scenario: &Scenario,
     options: &Options,
-    draws: Draws,
-    setup: Setup,
-    watches: Vec<Watch>,
+    draws: RandomStreams,
+    setup: EngineConfig,
+    watches: Vec<ActiveCheck>,
     plan: Plan,
-) -> Result<Examined, String> {
+) -> Result<OutcomeWithEvidence, String> {
     if options.perturbed {
         // Make the thread take its hash keys from the OS before the runtime can seed them.
         let _ = RandomState::new();
     }
-    host::crc::enable_cache();
+    host::crc::enable_checksum_cache();
     let seed = draws.schedule_seed(options.weave);
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
-    runtime.add_simulator::<Plugin>();
-    let tokio_runtime = tokio_rng::build(seed);
+    runtime.add_simulator::<MadsimPlugin>();
+    let tokio_runtime = tokio_rng::build_seeded_runtime(seed);
     let main = async {
-        let before = hash_canary();
-        let shared = runtime.block_on(async { *madsim::plugin::simulator::<Plugin>().shared });
-        let world = build::build(scenario, options, draws, &setup, plan.sky);
+        let before = hash_keys_fingerprint();
+        let shared =
+            runtime.block_on(async { *madsim::plugin::simulator::<MadsimPlugin>().shared });
+        let world = build::build_world(scenario, options, draws, &setup, plan.sky);
         let mut history = History::new(watches, world.env.hosts.len(), options.trace);
         history.target_check = options.explore.as_ref().map(|(word, _)| word.clone());
         history.last_events = options.look_at.map(|_| Default::default());
-        shared.install(world, history);
+        shared.install_state(world, history);
         let (world, history, report) =
-            executor::run(&runtime, shared, Engine::new(shared, setup), seed);
-        (world, history, report, (before, hash_canary()))
+            executor::run_to_completion(&runtime, shared, Engine::new(shared, setup), seed);
+        (world, history, report, (before, hash_keys_fingerprint()))
     };
     // Use the handle, because the runtime's own `block_on` would never resume after a yield.
     let (mut world, history, report, canary) =
         tokio_runtime.handle().block_on(tokio_real::task::unconstrained(main));
-    for body in world.env.scheduler.drain_bodies() {
+    for body in world.env.scheduler.drain_futures() {
         // The run is over, so a panic in a node's `Drop` is ignored.
-        let _ = contained(|| drop(body));
+        let _ = catch_node_panic(|| drop(body));
     }
     if let Some(why) = report.scenario_error {
         return Err(why);
     }
     if tokio_runtime.metrics().num_alive_tasks() > 0 {
-        return Err(unsupported::TOKIO_SPAWN.to_string());
+        return Err(unsupported::TOKIO_SPAWN_UNSUPPORTED.to_string());
     }
-    let plan = fault_effects::with_repeats(plan, &world);
-    verdict::judge(scenario, options, plan, (world, history, report), canary)
+    let plan = fault_effects::with_repeated_faults(plan, &world);
+    verdict::build_outcome(scenario, options, plan, (world, history, report), canary)
 }
 
 /// Returns a fingerprint of this thread's hash keys. It depends only on the seed and on the number
 /// of maps created so far.
-fn hash_canary() -> u64 {
+fn hash_keys_fingerprint() -> u64 {
     RandomState::new().hash_one(0u64)
 }
 
@@ -317,9 +323,15 @@ pub fn leak(registry: Registry) -> &'static Registry {
 
 // Released names.
 #[doc(hidden)]
+pub use self::PANIC_ERROR_PREFIX as PANICKED;
+#[doc(hidden)]
 pub use self::POLL_OVERHEAD_MAX_PPM as TAX_MAX_PPM;
 #[doc(hidden)]
 pub use self::POLL_OVERHEAD_WARN_PPM as TAX_WARN_PPM;
+#[doc(hidden)]
+pub use self::THREAD_SPAWN_ERROR_PREFIX as NO_THREAD;
+#[doc(hidden)]
+pub use self::format_metric as show;
 #[doc(hidden)]
 pub use self::poll_overhead_ppm as tax;
 #[doc(hidden)]

@@ -21,24 +21,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::settings::{Field, Setting, Text};
+use host::settings::{Setting, SettingField, Text};
 use host::unit::{Ratio, Size};
 
 use crate::check::{CheckSettings, Measure};
 use crate::claims::Claims;
 use crate::condition::{parse_quantity, validate_quantity};
-use crate::doc::{Doc, Effective, Problem, Reader, Value};
-use crate::draw::Draws;
-use crate::fault::Changes;
+use crate::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
+use crate::draw::RandomStreams;
+use crate::fault::NodeSettingOverrides;
 use crate::model::tolerance::Tolerance;
 use crate::plan::{FaultSpec, Swarm};
 use crate::profile::Profile;
-use crate::registry::{Boot, Params, Registry, near, unknown};
+use crate::registry::{Boot, Params, Registry, did_you_mean, unknown_name_error};
 use crate::workload::Workload;
 
 host::settings! {
     /// The top-level keys of a scenario.
-    pub struct Head {
+    pub struct TopLevelKeys {
         /// A one-line summary of the scenario.
         title: Text = "";
         /// A description of what happens in the scenario and why it matters.
@@ -74,13 +74,13 @@ host::settings! {
     }
 
     /// The keys of `[check]` other than its lists of checks.
-    pub struct CheckHead {
+    pub struct CheckTable {
         /// A run with fewer acknowledged operations is vacuous.
         min_acks: u64 = "1", "0..1000000000";
     }
 
     /// The keys of `[shows]` other than `symptoms`.
-    pub struct ShowsHead {
+    pub struct ShowsTable {
         /// The scenario with the fix, in which the symptoms must not occur.
         cure: Text = "";
         /// The percentage of a sweep's seeds that must show the symptoms.
@@ -90,7 +90,7 @@ host::settings! {
     }
 
     /// The `[ci]` table: the size of the scenario's sweep in CI.
-    pub struct Budget {
+    pub struct CiBudget {
         /// The number of seeds to run, starting at seed 0.
         seeds: u64 = "20", "1..1000000";
         /// The time budget in seconds. No new seed starts after it.
@@ -107,7 +107,7 @@ host::settings! {
 }
 
 /// The name of the table that holds a scenario's full-scale settings.
-pub const FULL: &str = "full";
+pub const FULL_SCALE_TABLE: &str = "full";
 
 /// The comparison operator of a symptom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,7 +167,7 @@ impl Symptom {
     /// unit.
     pub fn holds(compare: Compare, value: &str, metric: &Measure) -> Result<bool, String> {
         let threshold = parse_quantity(value, metric.unit).ok_or_else(|| {
-            format!("`{value}` does not match the metric's unit ({})", metric.unit.word())
+            format!("`{value}` does not match the metric's unit ({})", metric.unit.as_str())
         })?;
         Ok(match compare {
             Compare::AtLeast => metric.value >= threshold,
@@ -196,7 +196,7 @@ pub struct Scenario {
     /// The file name without its extension.
     pub name: String,
     /// The top-level keys.
-    pub head: Head,
+    pub head: TopLevelKeys,
     /// The hardware profile.
     pub profile: Profile,
     /// The system under test.
@@ -225,19 +225,19 @@ pub struct Scenario {
     /// The `[tolerates]` limits on how many hosts may be corrupted permanently.
     pub atlas: Tolerance,
     /// The size of the scenario's sweep in CI.
-    pub ci: Budget,
+    pub ci: CiBudget,
     /// The resource limits of a run.
     pub limits: Limits,
     /// The claims of published reports that the scenario reproduces.
     pub claims: Claims,
     /// The effective value of every key, and where it was set.
-    pub effective: Vec<Effective>,
+    pub effective: Vec<EffectiveSetting>,
 }
 
 impl Scenario {
     /// Returns the settings that configure the checks.
     pub fn check_settings(&self) -> CheckSettings {
-        settings::check_settings(&self.effective)
+        settings::parse_check_settings(&self.effective)
     }
 
     /// The maximum fraction by which a seed may lengthen the load phase.
@@ -247,14 +247,14 @@ impl Scenario {
 
     /// Parses and validates a document that has the scenario's keys and, under `profile`, the
     /// profile's keys.
-    pub fn read(name: &str, doc: &Doc, registry: &Registry) -> Result<Scenario, Vec<Problem>> {
+    pub fn read(name: &str, doc: &TomlDoc, registry: &Registry) -> Result<Scenario, Vec<Problem>> {
         let doc = &fault_limits::with_canonical_keys(doc);
-        let mut reader = Reader::new(doc);
+        let mut reader = SettingsReader::new(doc);
         let r = &mut reader;
-        let mut head: Head = r.settings("", "");
+        let mut head: TopLevelKeys = r.settings("", "");
         for (key, text) in [("title", &head.title), ("profile", &head.profile)] {
             if text.0.is_empty() {
-                r.problem(key, format!("a scenario needs `{key}`"));
+                r.add_problem(key, format!("a scenario needs `{key}`"));
             }
         }
         let mut profile = Profile::read(r);
@@ -264,30 +264,30 @@ impl Scenario {
             }
         }
         profile.shrink(head.scale);
-        r.accept_below(FULL);
+        r.accept_below(FULL_SCALE_TABLE);
         // The `program` shorthand has already been expanded in the document.
-        r.many("cluster", "program");
+        r.read_list("cluster", "program");
         let cluster: Cluster = r.settings("cluster", "");
-        let (config, choices) = read_config(r, registry, &cluster);
-        let (workloads, has_dated_workload) = workloads::read(r, registry, cluster.hosts);
+        let (config, choices) = read_node_config(r, registry, &cluster);
+        let (workloads, has_dated_workload) = workloads::read_workloads(r, registry, cluster.hosts);
         let dated =
             has_dated_workload || registry.node(&cluster.node.0).is_some_and(|node| node.dated);
-        let swarm = fault_limits::read_swarm(r);
+        let swarm = fault_limits::read_swarm_table(r);
         if doc.has_table("fault") {
-            r.problem(
+            r.add_problem(
                 "fault",
                 "write [[fault]] instead of [fault]: a scenario has a list of faults",
             );
         }
         let faults = read_faults(r, registry, (&cluster, &config), &swarm);
-        let checks = checks::read(r, registry, &cluster.node.0);
-        checks::extend_settle(r, &checks, &mut head.settle);
-        let check: CheckHead = r.settings("check", "");
-        let shows = read_shows(r, registry, &checks);
-        let columns = r.many("measure", "columns");
-        let tolerance: fault_limits::ToleranceHead = r.settings("tolerates", "");
-        let atlas = tolerance.tolerance(cluster.hosts).unwrap_or_else(|why| {
-            r.problem("tolerates.damages", why);
+        let checks = checks::read_checks(r, registry, &cluster.node.0);
+        checks::extend_default_settle(r, &checks, &mut head.settle);
+        let check: CheckTable = r.settings("check", "");
+        let shows = read_shows_table(r, registry, &checks);
+        let columns = r.read_list("measure", "columns");
+        let tolerance: fault_limits::ToleratesTable = r.settings("tolerates", "");
+        let atlas = tolerance.to_tolerance(cluster.hosts).unwrap_or_else(|why| {
+            r.add_problem("tolerates.damages", why);
             Tolerance::default()
         });
         let ci = r.settings("ci", "");
@@ -322,7 +322,7 @@ impl Scenario {
     }
 
     /// Returns the values that this seed picks from `[cluster.draw]`.
-    pub fn drawn_config(&self, draws: &Draws) -> Params {
+    pub fn drawn_config(&self, draws: &RandomStreams) -> Params {
         let pick = |(key, values): (&String, &Vec<String>)| {
             let mut rng = draws.stream(&format!("config {key}"), 0, 0);
             (key.clone(), values[rng.below(values.len() as u64) as usize].clone())
@@ -331,7 +331,7 @@ impl Scenario {
     }
 
     /// Returns the function that boots the node with this seed's configuration.
-    pub fn boot(&self, registry: &Registry, draws: &Draws) -> Result<Boot, String> {
+    pub fn boot(&self, registry: &Registry, draws: &RandomStreams) -> Result<Boot, String> {
         let definition =
             registry.node(&self.cluster.node.0).expect("the node was validated with the scenario");
         let mut config = self.config.clone();
@@ -340,8 +340,8 @@ impl Scenario {
     }
 }
 
-fn read_config(
-    r: &mut Reader<'_>,
+fn read_node_config(
+    r: &mut SettingsReader<'_>,
     registry: &Registry,
     cluster: &Cluster,
 ) -> (Params, BTreeMap<String, Vec<String>>) {
@@ -349,24 +349,24 @@ fn read_config(
     let mut choices = BTreeMap::new();
     let Some(definition) = registry.node(&cluster.node.0) else {
         let names = registry.nodes.iter().map(|w| w.word);
-        r.problem("cluster.node", unknown("node", &cluster.node.0, names));
+        r.add_problem("cluster.node", unknown_name_error("node", &cluster.node.0, names));
         r.accept_below("cluster.config");
         r.accept_below("cluster.draw");
         return (config, choices);
     };
     r.fields("cluster.config", "", &definition.fields, &mut |name, text| {
         config.insert(name.to_string(), text.to_string());
-        definition.takes(name, text)
+        definition.validate_param(name, text)
     });
-    let drawable: Vec<Field> =
-        definition.fields.iter().map(|f| Field { default: "", ..f.clone() }).collect();
+    let drawable: Vec<SettingField> =
+        definition.fields.iter().map(|f| SettingField { default: "", ..f.clone() }).collect();
     for field in &drawable {
-        let key = r.expect("cluster.draw", field.name);
+        let key = r.declare_key("cluster.draw", field.name);
         let Some(item) = r.doc.get(&key).cloned() else { continue };
         let values = match item.value {
-            Value::Many(values) if !values.is_empty() => values,
+            RawValue::Many(values) if !values.is_empty() => values,
             _ => {
-                r.problem(
+                r.add_problem(
                     &key,
                     "expected a non-empty list of values, from which each seed picks one",
                 );
@@ -374,11 +374,11 @@ fn read_config(
             }
         };
         for value in &values {
-            if let Err(why) = definition.takes(field.name, value) {
-                r.problem(&key, why);
+            if let Err(why) = definition.validate_param(field.name, value) {
+                r.add_problem(&key, why);
             }
         }
-        r.effective.push(Effective { key, value: values.join(" | "), origin: item.place });
+        r.effective.push(EffectiveSetting { key, value: values.join(" | "), origin: item.place });
         choices.insert(field.name.to_string(), values);
     }
     // A value given with `--set` applies to every seed, overriding `[cluster.draw]`.
@@ -391,31 +391,38 @@ fn read_config(
         && let Err(why) = definition
             .make(&config)
             .map_err(|e| e.1)
-            .and_then(|_| definition.fits(&config, cluster.hosts))
+            .and_then(|_| definition.validate_host_count(&config, cluster.hosts))
     {
-        r.problem("cluster.config", why);
+        r.add_problem("cluster.config", why);
     }
     (config, choices)
 }
 
 /// Reads the faults, and checks that the node accepts any settings that they change.
 fn read_faults(
-    r: &mut Reader<'_>,
+    r: &mut SettingsReader<'_>,
     registry: &Registry,
     (cluster, config): (&Cluster, &Params),
     swarm: &Swarm,
 ) -> Vec<FaultSpec> {
     let node = registry.node(&cluster.node.0).filter(|_| r.problems.is_empty());
-    let count = r.tables("fault");
+    let count = r.declare_and_count_tables("fault");
     let read = |i| {
         let spec = FaultSpec::read(r, registry, i, cluster.hosts, swarm)?;
-        triggers::check(r, registry, &cluster.node.0, i, &spec.when);
-        let fields = registry.fault(&spec.kind)?.fields.iter().filter(|f| f.kind == Changes::KIND);
+        triggers::validate_trigger_event(r, registry, &cluster.node.0, i, &spec.when);
+        let fields = registry
+            .fault(&spec.kind)?
+            .fields
+            .iter()
+            .filter(|f| f.kind == NodeSettingOverrides::KIND);
         for (name, text) in fields.filter_map(|f| spec.params.get_key_value(f.name)) {
-            for changes in text.split('|').filter_map(|one| Changes::parse(one, "").ok()) {
-                if let Some(Err(why)) = node.map(|node| node.make_with_changes(config, &changes.0))
+            for changes in
+                text.split('|').filter_map(|one| NodeSettingOverrides::parse(one, "").ok())
+            {
+                if let Some(Err(why)) =
+                    node.map(|node| node.make_with_overrides(config, &changes.0))
                 {
-                    r.problem(&format!("fault.{i}.{name}"), why);
+                    r.add_problem(&format!("fault.{i}.{name}"), why);
                 }
             }
         }
@@ -424,27 +431,31 @@ fn read_faults(
     (0..count).filter_map(read).collect()
 }
 
-fn read_shows(r: &mut Reader<'_>, registry: &Registry, listed: &[CheckUse]) -> Option<Shows> {
-    let head: ShowsHead = r.settings("shows", "");
+fn read_shows_table(
+    r: &mut SettingsReader<'_>,
+    registry: &Registry,
+    listed: &[CheckUse],
+) -> Option<Shows> {
+    let head: ShowsTable = r.settings("shows", "");
     let mut symptoms = Vec::new();
-    let texts = r.many("shows", "symptoms");
+    let texts = r.read_list("shows", "symptoms");
     let is_empty = texts.is_empty();
     for text in texts {
         match Symptom::parse(&text) {
             Ok(Symptom::Violates(check)) if !listed.iter().any(|c| c.word == check) => {
-                let hint = near(&check, registry.checks.iter().map(|c| c.word));
-                r.problem(
+                let hint = did_you_mean(&check, registry.checks.iter().map(|c| c.word));
+                r.add_problem(
                     "shows.symptoms",
                     format!("the check `{check}` is not listed in [check]{hint}"),
                 );
             }
             Ok(symptom) => symptoms.push((text, symptom)),
-            Err(why) => r.problem("shows.symptoms", why),
+            Err(why) => r.add_problem("shows.symptoms", why),
         }
     }
     if symptoms.is_empty() {
         if is_empty && r.doc.has_table("shows") {
-            r.problem(
+            r.add_problem(
                 "shows",
                 "missing key `symptoms`; list the expected symptoms, such as `symptoms = \
                  [\"elections >= 1\"]`",
@@ -457,5 +468,15 @@ fn read_shows(r: &mut Reader<'_>, registry: &Registry, listed: &[CheckUse]) -> O
 }
 
 // Released names.
+#[doc(hidden)]
+pub use self::CheckTable as CheckHead;
+#[doc(hidden)]
+pub use self::CiBudget as Budget;
+#[doc(hidden)]
+pub use self::FULL_SCALE_TABLE as FULL;
+#[doc(hidden)]
+pub use self::ShowsTable as ShowsHead;
+#[doc(hidden)]
+pub use self::TopLevelKeys as Head;
 #[doc(hidden)]
 pub use self::canonical_key as today;

@@ -25,76 +25,76 @@ use crate::world::World;
 
 /// Thread-local storage for the world or the history. It is not dropped at thread exit, because no
 /// node's `Drop` may run after a panic of the simulator.
-type Slot<T> = Cell<ManuallyDrop<Option<Box<T>>>>;
+type RunStateSlot<T> = Cell<ManuallyDrop<Option<Box<T>>>>;
 
 thread_local! {
     /// The id of the run on this thread, or 0 before and after the run.
-    static RUN: Cell<u64> = const { Cell::new(0) };
-    static WORLD: Slot<World> = const { Cell::new(ManuallyDrop::new(None)) };
-    static HISTORY: Slot<History> = const { Cell::new(ManuallyDrop::new(None)) };
+    static CURRENT_RUN_ID: Cell<u64> = const { Cell::new(0) };
+    static WORLD: RunStateSlot<World> = const { Cell::new(ManuallyDrop::new(None)) };
+    static HISTORY: RunStateSlot<History> = const { Cell::new(ManuallyDrop::new(None)) };
 }
 
 /// A handle to the world and history of one run, used by its backends, tasks and engine.
 #[derive(Clone, Copy)]
-pub struct Shared {
+pub struct RunHandle {
     /// The run's id, unique within the process. Simulated code never sees it.
-    run: u64,
+    run_id: u64,
 }
 
-impl Shared {
+impl RunHandle {
     /// Creates the handle for a run that has not started.
-    pub(crate) fn empty() -> Shared {
+    pub(crate) fn unstarted() -> RunHandle {
         static NEXT_RUN_ID: AtomicU64 = AtomicU64::new(1);
-        Shared { run: NEXT_RUN_ID.fetch_add(1, Ordering::Relaxed) }
+        RunHandle { run_id: NEXT_RUN_ID.fetch_add(1, Ordering::Relaxed) }
     }
 
-    pub(crate) fn install(self, world: World, history: History) {
-        RUN.set(self.run);
+    pub(crate) fn install_state(self, world: World, history: History) {
+        CURRENT_RUN_ID.set(self.run_id);
         WORLD.set(ManuallyDrop::new(Some(Box::new(world))));
         HISTORY.set(ManuallyDrop::new(Some(Box::new(history))));
     }
 
     /// Ends the run and returns its world and history.
-    pub(crate) fn take(self) -> (World, History) {
+    pub(crate) fn take_state(self) -> (World, History) {
         let world = self.world().state.take();
         let history = self.history().state.take();
-        RUN.set(0);
+        CURRENT_RUN_ID.set(0);
         (*world.expect("installed"), *history.expect("installed"))
     }
 
     /// Whether the run is in progress on this thread.
     #[inline]
     pub(crate) fn is_current(self) -> bool {
-        RUN.get() == self.run
+        CURRENT_RUN_ID.get() == self.run_id
     }
 
     #[inline]
-    pub(crate) fn world(self) -> StateGuard<World> {
+    pub(crate) fn world(self) -> RunStateGuard<World> {
         self.try_world().expect("the run is over")
     }
 
     #[inline]
-    pub(crate) fn history(self) -> StateGuard<History> {
+    pub(crate) fn history(self) -> RunStateGuard<History> {
         assert!(self.is_current(), "the run is over");
-        StateGuard::new()
+        RunStateGuard::new()
     }
 
     /// Borrows the world, or returns `None` if the run has ended.
     #[inline]
-    pub(crate) fn try_world(self) -> Option<StateGuard<World>> {
-        let mut world: StateGuard<World> = self.is_current().then(StateGuard::new)?;
+    pub(crate) fn try_world(self) -> Option<RunStateGuard<World>> {
+        let mut world: RunStateGuard<World> = self.is_current().then(RunStateGuard::new)?;
         world.env.scheduler.sync_with_madsim();
         Some(world)
     }
 
     /// Records an event, and schedules the faults that it triggers.
-    pub(crate) fn emit(self, world: &mut World, host: usize, event: &dyn Event) {
+    pub(crate) fn emit_event(self, world: &mut World, host: usize, event: &dyn Event) {
         let mut history = self.history();
         history.record(world, host, event);
         let now = world.now();
-        if !history.due.is_empty() {
-            for (fault, event_host, after) in history.due.drain(..) {
-                world.env.trigger(fault, event_host, now, after);
+        if !history.due_triggers.is_empty() {
+            for (fault, event_host, after) in history.due_triggers.drain(..) {
+                world.env.trigger_fault(fault, event_host, now, after);
             }
         }
         if world.env.status.is_stopped() {
@@ -105,40 +105,40 @@ impl Shared {
 
 /// A piece of thread-local run state: the world or the history.
 pub(crate) trait RunState: Sized + 'static {
-    const SLOT: LocalKey<Slot<Self>>;
+    const SLOT: LocalKey<RunStateSlot<Self>>;
 }
 
 impl RunState for World {
-    const SLOT: LocalKey<Slot<World>> = WORLD;
+    const SLOT: LocalKey<RunStateSlot<World>> = WORLD;
 }
 
 impl RunState for History {
-    const SLOT: LocalKey<Slot<History>> = HISTORY;
+    const SLOT: LocalKey<RunStateSlot<History>> = HISTORY;
 }
 
 /// An exclusive borrow of the world or the history, returned to its slot on drop. It is not `Send`.
-pub(crate) struct StateGuard<T: RunState> {
+pub(crate) struct RunStateGuard<T: RunState> {
     state: Option<Box<T>>,
     not_send: PhantomData<*const ()>,
 }
 
-impl<T: RunState> StateGuard<T> {
+impl<T: RunState> RunStateGuard<T> {
     #[inline]
-    fn new() -> StateGuard<T> {
+    fn new() -> RunStateGuard<T> {
         let state = ManuallyDrop::into_inner(const { &T::SLOT }.take());
         assert!(state.is_some(), "the world or the history is already borrowed");
-        StateGuard { state, not_send: PhantomData }
+        RunStateGuard { state, not_send: PhantomData }
     }
 }
 
-impl<T: RunState> Drop for StateGuard<T> {
+impl<T: RunState> Drop for RunStateGuard<T> {
     #[inline]
     fn drop(&mut self) {
         const { &T::SLOT }.with(|slot| slot.set(ManuallyDrop::new(self.state.take())));
     }
 }
 
-impl<T: RunState> std::ops::Deref for StateGuard<T> {
+impl<T: RunState> std::ops::Deref for RunStateGuard<T> {
     type Target = T;
     #[inline]
     fn deref(&self) -> &T {
@@ -146,7 +146,7 @@ impl<T: RunState> std::ops::Deref for StateGuard<T> {
     }
 }
 
-impl<T: RunState> std::ops::DerefMut for StateGuard<T> {
+impl<T: RunState> std::ops::DerefMut for RunStateGuard<T> {
     #[inline]
     fn deref_mut(&mut self) -> &mut T {
         self.state.as_mut().expect("the guard holds the state until it is dropped")
@@ -154,17 +154,23 @@ impl<T: RunState> std::ops::DerefMut for StateGuard<T> {
 }
 
 /// The simulator's only madsim plugin. Code inside a run uses it to find the run's shared state.
-pub struct Plugin {
+pub struct MadsimPlugin {
     /// The handle to the run's world and history.
-    pub shared: Arc<Shared>,
+    pub shared: Arc<RunHandle>,
 }
 
-impl Simulator for Plugin {
-    fn new(_: &GlobalRng, _: &TimeHandle, _: &madsim::Config) -> Plugin {
-        Plugin { shared: Arc::new(Shared::empty()) }
+impl Simulator for MadsimPlugin {
+    fn new(_: &GlobalRng, _: &TimeHandle, _: &madsim::Config) -> MadsimPlugin {
+        MadsimPlugin { shared: Arc::new(RunHandle::unstarted()) }
     }
 
     fn create_node(&self, _: NodeId) {}
 
     fn reset_node(&self, _: NodeId) {}
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::MadsimPlugin as Plugin;
+#[doc(hidden)]
+pub use self::RunHandle as Shared;

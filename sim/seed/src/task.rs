@@ -9,18 +9,18 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use host::arm::BoxFuture;
 
-use crate::panics::contained;
-use crate::ready::Runner;
-use crate::shared::Shared;
-use crate::world::{Body, EngineEvent, Env, TracingWaker, World};
+use crate::panics::catch_node_panic;
+use crate::ready::RunnerId;
+use crate::shared::RunHandle;
+use crate::world::{EngineEvent, Env, TaskFuture, TracingWaker, World};
 
 /// A task polled more often than this within one virtual second is considered livelocked.
-const LIVELOCK_POLLS: u64 = 1_000_000;
+const POLLS_PER_SECOND_MAX: u64 = 1_000_000;
 
 /// Wakes a task, unless its run has ended.
 struct TaskWaker {
-    shared: Shared,
-    runner: Runner,
+    shared: RunHandle,
+    runner: RunnerId,
 }
 
 impl Wake for TaskWaker {
@@ -36,17 +36,17 @@ impl Wake for TaskWaker {
 }
 
 /// Spawns a task on a host and returns its id.
-pub(crate) fn spawn(
-    shared: Shared,
+pub(crate) fn spawn_task(
+    shared: RunHandle,
     world: &mut World,
     host: usize,
     thread: u32,
     name: &'static str,
     future: BoxFuture,
 ) -> u64 {
-    let tap = world.env.observation.is_on().then(|| TracingWaker::new(host));
+    let tap = world.env.observer.is_enabled().then(|| TracingWaker::new(host));
     let thread = (thread, world.cpus.thread_name(host, thread));
-    world.env.scheduler.spawn(host, thread, name, |runner| Body {
+    world.env.scheduler.spawn(host, thread, name, |runner| TaskFuture {
         future,
         waker: Waker::from(Arc::new(TaskWaker { shared, runner })),
         tracing_waker: tap,
@@ -60,7 +60,7 @@ fn count_poll(env: &mut Env, id: u64) -> bool {
     env.stats.count_poll();
     let task = env.scheduler.task_mut(id);
     let polls = task.count_poll(now);
-    if polls <= LIVELOCK_POLLS || env.status.has_livelock() {
+    if polls <= POLLS_PER_SECOND_MAX || env.status.has_livelock() {
         return true;
     }
     env.status.set_livelock(format!(
@@ -75,20 +75,20 @@ fn count_poll(env: &mut Env, id: u64) -> bool {
 
 /// Polls a task once, if it may run. Returns whether the task has finished.
 #[inline(always)]
-pub(crate) fn poll_task(shared: Shared, id: u64) -> bool {
+pub(crate) fn poll_task(shared: RunHandle, id: u64) -> bool {
     let mut world = shared.world();
     let World { env, cpus, .. } = &mut *world;
     if env.scheduler.task(id).is_done() {
-        let dead = env.scheduler.task_mut(id).take_body();
+        let dead = env.scheduler.task_mut(id).take_future();
         drop(world);
-        let _ = contained(|| drop(dead));
+        let _ = catch_node_panic(|| drop(dead));
         return true;
     }
-    if !cpus.may_poll(env, id) || !count_poll(env, id) {
+    if !cpus.admit_or_enqueue_task(env, id) || !count_poll(env, id) {
         return false;
     }
     let host = env.scheduler.task(id).host();
-    let boot = env.hosts[host].boot();
+    let boot = env.hosts[host].boot_number();
     let injected_panic = env.scheduler.task_mut(id).take_injected_panic();
     if let Some(fault) = injected_panic {
         env.hosts[host].note_injected_panic();
@@ -96,28 +96,28 @@ pub(crate) fn poll_task(shared: Shared, id: u64) -> bool {
     }
     let mut body = env.scheduler.begin_poll(id);
     drop(world);
-    let polled = contained(|| {
+    let polled = catch_node_panic(|| {
         assert!(injected_panic.is_none(), "a fault made this task panic");
         match &body.tracing_waker {
             None => body.future.as_mut().poll(&mut Context::from_waker(&body.waker)),
             Some(tap) => tap.poll(&mut body.future, &body.waker),
         }
     });
-    let panicked = |text| {
-        shared.world().env.scheduler.schedule_in(0, EngineEvent::Panicked { host, boot, text });
+    let panicked = |message| {
+        shared.world().env.scheduler.schedule_in(0, EngineEvent::Panicked { host, boot, message });
     };
     match polled {
         Ok(Poll::Pending) => {
             let scheduler = &mut shared.world().env.scheduler;
             scheduler.end_poll();
-            scheduler.task_mut(id).put_body(body);
+            scheduler.task_mut(id).restore_future(body);
             return false;
         }
         Ok(Poll::Ready(())) => {}
         Err(text) => panicked(text),
     }
     // A panic in Drop must not take the process down either.
-    contained(|| drop(body)).unwrap_or_else(panicked);
+    catch_node_panic(|| drop(body)).unwrap_or_else(panicked);
     let mut world = shared.world();
     world.env.scheduler.end_poll();
     world.finish_task(id);

@@ -9,48 +9,48 @@
 use std::panic::Location;
 
 /// Part of the text of every panic that reports an unsupported API.
-const MARKER: &str = "is not supported in Wavetank";
+const UNSUPPORTED_MARKER: &str = "is not supported in Wavetank";
 
-const NET: &str = "\
+const NET_UNSUPPORTED: &str = "\
     `madsim::net` (madsim-tokio's `tokio::net`) is not supported in Wavetank, because no network \
     fault would reach it; use `host.net()`";
-const FS: &str = "\
+const FS_UNSUPPORTED: &str = "\
     `madsim::fs` is not supported in Wavetank, because no disk fault or power loss would reach it; \
     use `host.disk()`";
-const THREAD: &str = "\
+const THREAD_UNSUPPORTED: &str = "\
     starting a thread (`std::thread`, `tokio::fs`) is not supported in Wavetank, because threads \
     are not deterministic; use `host.thread(..)` and `host.disk()`";
-const RUNTIME: &str = "\
+const RUNTIME_UNSUPPORTED: &str = "\
     this part of `tokio::runtime` is not supported in Wavetank, because a node already runs inside \
     a runtime; use `tokio::spawn`";
 /// The message for a call to `Thread::run` or `Thread::block` from a madsim task.
-pub(crate) const HOLD: &str = "\
+pub(crate) const THREAD_RUN_UNSUPPORTED: &str = "\
     calling `Thread::run` or `Thread::block` from a madsim task is not supported in Wavetank; call \
     it from a task started with `Thread::spawn`";
 /// The message for a task spawned on the runtime that exists only to seed tokio's random number
 /// generator.
-pub(crate) const TOKIO_SPAWN: &str = "\
+pub(crate) const TOKIO_SPAWN_UNSUPPORTED: &str = "\
     the real `tokio::spawn` is not supported in Wavetank: its task never ran. Depend on `madsim- \
     tokio` instead of `tokio`, or use `Thread::spawn`";
 
 /// Returns the message for a panic that was caused by an unsupported API, or `None` for other
 /// panics.
-pub(crate) fn explain(location: &Location<'_>, text: &str) -> Option<&'static str> {
+pub(crate) fn unsupported_api_message(location: &Location<'_>, text: &str) -> Option<&'static str> {
     let file = location.file();
     if file.contains("madsim") && file.contains("/src/sim/net/") {
-        Some(NET)
+        Some(NET_UNSUPPORTED)
     } else if file.contains("madsim") && file.ends_with("/src/sim/fs.rs") {
-        Some(FS)
+        Some(FS_UNSUPPORTED)
     } else if file.contains("madsim-tokio") && text.starts_with("not implemented") {
-        Some(RUNTIME)
+        Some(RUNTIME_UNSUPPORTED)
     } else if file.contains("/std/src/sys/") && file.contains("thread") {
-        Some(THREAD)
+        Some(THREAD_UNSUPPORTED)
     } else {
-        (text == HOLD).then_some(HOLD)
+        (text == THREAD_RUN_UNSUPPORTED).then_some(THREAD_RUN_UNSUPPORTED)
     }
 }
 
 /// Whether a panic message reports an unsupported API. Such a panic is not a failure of the node.
-pub(crate) fn is_reported_by(text: &str) -> bool {
-    text.contains(MARKER)
+pub(crate) fn is_unsupported_api_panic(text: &str) -> bool {
+    text.contains(UNSUPPORTED_MARKER)
 }

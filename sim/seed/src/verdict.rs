@@ -4,7 +4,7 @@
 //! All modules below `outcome` report their findings with these types. The logic that derives a
 //! verdict from the evidence is in `run` and `outcome`.
 
-use host::Weight;
+use host::EventWeight;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::Time;
@@ -30,7 +30,7 @@ host::settings! {
     }
 
     /// The kind of failure.
-    pub enum Class {
+    pub enum FailureClass {
         /// A safety property was violated: something bad happened.
         Safety = "safety",
         /// A liveness property was violated: something good did not happen in time.
@@ -53,7 +53,7 @@ host::settings! {
     }
 
     /// The reason why a planned fault had no effect.
-    pub enum Why {
+    pub enum NoEffectReason {
         /// The load phase or the run ended before the fault was due.
         Late = "late",
         /// The fault's trigger event did not occur, or did not occur often enough.
@@ -74,18 +74,20 @@ host::settings! {
 
 impl Verdict {
     /// Returns the process exit code for this verdict. For `Fail`, the code depends on `class`.
-    pub fn exit_code(self, class: Option<Class>) -> i32 {
-        match (self, class.unwrap_or(Class::Safety)) {
+    pub fn exit_code(self, class: Option<FailureClass>) -> i32 {
+        match (self, class.unwrap_or(FailureClass::Safety)) {
             (Verdict::Pass | Verdict::Shown, _) => exit::OK,
             (Verdict::NotShown, _) => exit::NOT_SHOWN,
             (Verdict::Vacuous | Verdict::Unknown, _) => exit::VACUOUS,
             (Verdict::Flaky, _) => exit::NONDETERMINISM,
-            (Verdict::Fail, Class::Safety) => exit::SAFETY,
-            (Verdict::Fail, Class::Liveness) => exit::LIVENESS,
-            (Verdict::Fail, Class::Panic) => exit::PANIC,
-            (Verdict::Fail, Class::Nondeterminism) => exit::NONDETERMINISM,
-            (Verdict::Fail, Class::Livelock | Class::Deadlock) => exit::STUCK,
-            (Verdict::Fail, Class::Memory | Class::Time | Class::Died) => exit::LIMIT,
+            (Verdict::Fail, FailureClass::Safety) => exit::SAFETY,
+            (Verdict::Fail, FailureClass::Liveness) => exit::LIVENESS,
+            (Verdict::Fail, FailureClass::Panic) => exit::PANIC,
+            (Verdict::Fail, FailureClass::Nondeterminism) => exit::NONDETERMINISM,
+            (Verdict::Fail, FailureClass::Livelock | FailureClass::Deadlock) => exit::STUCK,
+            (Verdict::Fail, FailureClass::Memory | FailureClass::Time | FailureClass::Died) => {
+                exit::LIMIT
+            }
         }
     }
 }
@@ -108,7 +110,7 @@ macro_rules! serde_as_keyword {
         })+
     };
 }
-serde_as_keyword!(Verdict Class Why);
+serde_as_keyword!(Verdict FailureClass NoEffectReason);
 
 /// Exit codes of the program.
 pub mod exit {
@@ -167,7 +169,7 @@ pub struct Excuse {
 
 /// One event in the trace of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct RunTraceLine {
     /// Virtual time in nanoseconds.
     pub at: Time,
     /// The host's name.
@@ -179,7 +181,7 @@ pub struct Line {
     /// The event's human-readable text.
     pub text: String,
     /// The event's importance.
-    pub weight: Weight,
+    pub weight: EventWeight,
     /// One character per node, showing the node's role after the event.
     pub marks: Vec<char>,
 }

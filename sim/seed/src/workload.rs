@@ -2,7 +2,7 @@
 //!
 //! A workload runs an async function for each client. It uses the node's client library and is
 //! independent of the faults. Each client records its requests and responses as events on its own
-//! host. A [`Workload`] creates a new [`Load`] for each run, so no state carries over between runs.
+//! host. A [`Workload`] creates a new [`WorkloadRun`] for each run, so no state carries over between runs.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,9 +12,9 @@ use std::time::Duration;
 use host::settings::Setting;
 use host::{Host, Members};
 
-use crate::event::{ClientEvent, OpEnd};
+use crate::event::{ClientEvent, OpOutcome};
 use crate::mask::Mask;
-use crate::shared::Shared;
+use crate::shared::RunHandle;
 pub use crate::world::{RetryHint, RetryHints};
 
 /// A boxed future of a client.
@@ -25,7 +25,7 @@ pub trait Workload: Send + Sync {
     /// The number of clients. Each client runs on a separate host.
     fn clients(&self) -> u64;
     /// Creates the workload's state for one run.
-    fn start(&self) -> Arc<dyn Load>;
+    fn start(&self) -> Arc<dyn WorkloadRun>;
     /// Whether this workload runs to completion before the other workloads, the faults and the
     /// metrics start.
     fn comes_before(&self) -> bool {
@@ -41,7 +41,7 @@ impl Workload for SetupWorkload {
         self.0.clients()
     }
 
-    fn start(&self) -> Arc<dyn Load> {
+    fn start(&self) -> Arc<dyn WorkloadRun> {
         self.0.start()
     }
 
@@ -53,16 +53,16 @@ impl Workload for SetupWorkload {
 /// A setting that names a node's host: `n3` is 3, and the empty string is 0. A scenario is rejected
 /// if it names a host that is not in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HostParam(pub u64);
+pub struct HostNameSetting(pub u64);
 
-impl Setting for HostParam {
+impl Setting for HostNameSetting {
     const KIND: &'static str = "host";
 
-    fn parse(text: &str, _: &'static str) -> Result<HostParam, String> {
+    fn parse(text: &str, _: &'static str) -> Result<HostNameSetting, String> {
         let number = text.trim().strip_prefix('n').and_then(|n| n.parse().ok()).filter(|n| *n > 0);
         let number = number.or(text.is_empty().then_some(0));
         number
-            .map(HostParam)
+            .map(HostNameSetting)
             .ok_or_else(|| format!("`{text}` is not a host name; use a name such as n3"))
     }
 
@@ -72,7 +72,7 @@ impl Setting for HostParam {
 }
 
 /// The state of a workload during one run.
-pub trait Load: Send + Sync {
+pub trait WorkloadRun: Send + Sync {
     /// Runs one client. The future completes when the client has made all its requests.
     fn load(self: Arc<Self>, client: Client) -> ClientFuture;
     /// Reads back one client's acknowledged writes after the final fault.
@@ -100,21 +100,21 @@ pub struct Client {
     /// The nodes of the cluster.
     pub members: Members,
     /// The operations that the plan skips.
-    pub(crate) mask: Arc<Mask>,
-    pub(crate) shared: Shared,
+    pub(crate) skipped_ops: Arc<Mask>,
+    pub(crate) shared: RunHandle,
     /// The index of the client's host among all hosts of the run.
     pub(crate) host_index: usize,
 }
 
-/// Lets [`Load::untested`] distinguish a workload that faults starved from one that could never
+/// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could never
 /// make progress.
 #[derive(Clone, Copy)]
-pub struct RunProbe(Shared);
+pub struct RunInspector(RunHandle);
 
-impl RunProbe {
+impl RunInspector {
     /// The topics that clients have passed to [`Client::declare_topic`], sorted.
-    pub fn topics(self) -> Vec<String> {
-        self.0.try_world().map_or(Vec::new(), |world| world.progress.topics())
+    pub fn declared_topics(self) -> Vec<String> {
+        self.0.try_world().map_or(Vec::new(), |world| world.progress.declared_topics())
     }
 
     /// Whether any injected fault has had an effect so far.
@@ -125,30 +125,36 @@ impl RunProbe {
 
 impl Client {
     /// Creates a client for a real host, where only one workload runs. It skips no operations and
-    /// gets no retry hints. A workload that waits for another host's [`event`](Client::event)
+    /// gets no retry hints. A workload that waits for another host's [`event`](Client::wait_for_event)
     /// cannot run on a real host.
     pub fn real(host: Host, members: Members, number: u64) -> Client {
-        let mask = Arc::default();
-        let shared = Shared::empty();
-        Client { host, number, index: number, members, mask, shared, host_index: 0 }
+        let skipped_ops = Arc::default();
+        let shared = RunHandle::unstarted();
+        Client { host, number, index: number, members, skipped_ops, shared, host_index: 0 }
     }
 
     /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.
     pub fn skips(&self, op: u64) -> bool {
-        self.mask.skips(self.number, op)
+        self.skipped_ops.skips(self.number, op)
     }
 
     /// Returns the retry behaviour that active faults currently request from this client. The
     /// caller is expected to apply it, so the call counts as an effect of the most recent of these
     /// faults.
-    pub fn urges(&self) -> RetryHints {
+    pub fn use_retry_hints(&self) -> RetryHints {
         let Some(mut world) = self.shared.try_world() else { return RetryHints::default() };
         world.env.faults.use_retry_hints(self.host_index)
     }
 
-    /// Returns a handle for use in [`Load::untested`]. A client's behaviour must not depend on it.
-    pub fn probe(&self) -> RunProbe {
-        RunProbe(self.shared)
+    /// The released name of [`Self::use_retry_hints`].
+    #[doc(hidden)]
+    pub fn urges(&self) -> RetryHints {
+        self.use_retry_hints()
+    }
+
+    /// Returns a handle for use in [`WorkloadRun::untested`]. A client's behaviour must not depend on it.
+    pub fn run_inspector(&self) -> RunInspector {
+        RunInspector(self.shared)
     }
 
     /// Declares that this client is going to write to `topic`, whether or not it will succeed.
@@ -160,53 +166,100 @@ impl Client {
 
     /// Completes at the next event whose name is in `names`. This lets a client wait for events of
     /// nodes and their hosts without being connected to them.
-    pub fn event(&self, names: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
+    pub fn wait_for_event(
+        &self,
+        names: &'static [&'static str],
+    ) -> impl Future<Output = ()> + Send + use<> {
         let shared = self.shared;
-        let slot = shared.history().waiters.register(names);
-        std::future::poll_fn(move |cx| shared.history().waiters.poll(slot, cx))
+        let slot = shared.history().event_waiters.register(names);
+        std::future::poll_fn(move |cx| shared.history().event_waiters.poll(slot, cx))
+    }
+
+    /// The released name of [`Self::wait_for_event`].
+    #[doc(hidden)]
+    pub fn event(&self, names: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
+        self.wait_for_event(names)
     }
 
     /// Records the start of an operation.
-    pub fn invoked(&self, op: u64, kind: &'static str, key: &str, value: u64) {
+    pub fn record_invocation(&self, op: u64, kind: &'static str, key: &str, value: u64) {
         let key = key.to_string();
         self.host.emit(ClientEvent::Invoked { client: self.number, op, kind, key, value });
     }
 
+    /// The released name of [`Self::record_invocation`].
+    #[doc(hidden)]
+    pub fn invoked(&self, op: u64, kind: &'static str, key: &str, value: u64) {
+        self.record_invocation(op, kind, key, value)
+    }
+
     /// Records the version that an operation expects its key to have. Call it right after
-    /// [`Client::invoked`].
-    pub fn expects(&self, op: u64, version: u64) {
+    /// [`Client::record_invocation`].
+    pub fn record_expected_version(&self, op: u64, version: u64) {
         self.host.emit(ClientEvent::Expects { client: self.number, op, version });
     }
 
+    /// The released name of [`Self::record_expected_version`].
+    #[doc(hidden)]
+    pub fn expects(&self, op: u64, version: u64) {
+        self.record_expected_version(op, version)
+    }
+
     /// Records the result of an operation.
-    pub fn returned(&self, op: u64, end: OpEnd, version: u64, value: u64) {
+    pub fn record_return(&self, op: u64, end: OpOutcome, version: u64, value: u64) {
         self.host.emit(ClientEvent::Returned { client: self.number, op, end, version, value });
     }
 
+    /// The released name of [`Self::record_return`].
+    #[doc(hidden)]
+    pub fn returned(&self, op: u64, end: OpOutcome, version: u64, value: u64) {
+        self.record_return(op, end, version, value)
+    }
+
     /// Records the (version, value) that an operation read from a key. Call it before
-    /// [`Client::returned`].
-    pub fn read(&self, op: u64, key: &str, found: Option<(u64, u64)>) {
+    /// [`Client::record_return`].
+    pub fn record_read(&self, op: u64, key: &str, found: Option<(u64, u64)>) {
         let key = key.to_string();
         self.host.emit(ClientEvent::Read { client: self.number, op, key, found });
     }
 
+    /// The released name of [`Self::record_read`].
+    #[doc(hidden)]
+    pub fn read(&self, op: u64, key: &str, found: Option<(u64, u64)>) {
+        self.record_read(op, key, found)
+    }
+
     /// Records the (version, value) read from a key after the final fault.
-    pub fn read_back(&self, key: &str, found: Option<(u64, u64)>) {
+    pub fn record_read_back(&self, key: &str, found: Option<(u64, u64)>) {
         let key = key.to_string();
         self.host.emit(ClientEvent::ReadBack { client: self.number, key, found });
     }
 
+    /// The released name of [`Self::record_read_back`].
+    #[doc(hidden)]
+    pub fn read_back(&self, key: &str, found: Option<(u64, u64)>) {
+        self.record_read_back(key, found)
+    }
+
     /// Records that a key could not be read after the final fault.
-    pub fn read_back_failed(&self, key: &str) {
+    pub fn record_failed_read_back(&self, key: &str) {
         let key = key.to_string();
         self.host.emit(ClientEvent::ReadBackFailed { client: self.number, key });
+    }
+
+    /// The released name of [`Self::record_failed_read_back`].
+    #[doc(hidden)]
+    pub fn read_back_failed(&self, key: &str) {
+        self.record_failed_read_back(key)
     }
 }
 
 // Released names.
 #[doc(hidden)]
-pub use self::HostParam as Named;
+pub use self::HostNameSetting as Named;
 #[doc(hidden)]
 pub use self::RetryHint as Urge;
 #[doc(hidden)]
 pub use self::RetryHints as Urges;
+#[doc(hidden)]
+pub use self::WorkloadRun as Load;

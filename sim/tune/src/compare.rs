@@ -24,7 +24,7 @@ mod script;
 mod serve;
 
 pub use config::CompareConfig;
-pub use network::Links;
+pub use network::LinkMode;
 pub use outcome::CompareResult;
-pub use run::Comparison;
-pub use serve::serve_if_child;
+pub use run::RealVsSimComparison;
+pub use serve::run_if_child_process;

@@ -8,6 +8,6 @@ pub(crate) mod load;
 pub(crate) mod shape;
 mod spec;
 
-pub(crate) use latency::{describe_latencies, format_ns, fsync_latency, round_trip};
-pub use load::{Load, VALUE_MAX, parse_time_within};
+pub(crate) use latency::{describe_latencies, format_ns, fsync_latency, round_trip_time};
+pub use load::{ClusterLoad, VALUE_BYTES_MAX, parse_duration_in_range};
 pub use spec::MachineSpec;

@@ -16,6 +16,6 @@ mod run;
 pub(crate) mod samples;
 pub(crate) mod survey;
 
-pub use disk::remove_scratch_on;
-pub use link::Echo;
-pub use run::{Probe, ProbeConfig};
+pub use disk::remove_scratch_on_signal;
+pub use link::EchoServer;
+pub use run::{HardwareProbe, ProbeConfig};

@@ -1,5 +1,5 @@
 //! The systems whose settings `tune` can recommend. Wavetank's store is always what is simulated.
-//! Each [`System`] describes how to configure the store to resemble it, which settings it allows,
+//! Each [`TunableSystem`] describes how to configure the store to resemble it, which settings it allows,
 //! how they are written, what its developers advise, and how its code differs from the store. Each
 //! module names the source that it is based on.
 //!
@@ -13,17 +13,20 @@ mod system;
 mod tikv;
 
 pub(crate) use store::STORE;
-pub use system::System;
-pub(crate) use system::{Advice, Timing};
+pub use system::TunableSystem;
+pub(crate) use system::{RaftTiming, VendorAdvice};
 
-const ALL: [&System; 6] =
+const ALL_SYSTEMS: [&TunableSystem; 6] =
     [&STORE, &etcd::ETCD, &hashicorp::CONSUL, &hashicorp::NOMAD, &kraft::KRAFT, &tikv::TIKV];
 
 /// Looks up a system by its `--for` name, ignoring case.
-pub fn named(name: &str) -> Result<&'static System, String> {
-    let found = ALL.into_iter().find(|system| system.name.eq_ignore_ascii_case(name));
+pub fn system_by_name(name: &str) -> Result<&'static TunableSystem, String> {
+    let found = ALL_SYSTEMS.into_iter().find(|system| system.name.eq_ignore_ascii_case(name));
     found.ok_or_else(|| {
-        format!("unknown system; expected one of: {}", ALL.map(|system| system.name).join(", "))
+        format!(
+            "unknown system; expected one of: {}",
+            ALL_SYSTEMS.map(|system| system.name).join(", ")
+        )
     })
 }
 
@@ -33,24 +36,27 @@ mod tests {
 
     use super::*;
 
-    fn parse_now(system: &str, now: &str) -> Result<Timing, String> {
+    fn parse_now_flag(system: &str, now: &str) -> Result<RaftTiming, String> {
         let now: Vec<_> =
             now.split_terminator(',').map(|one| parse_setting(one).unwrap()).collect();
-        named(system)?.current_timing(&now).map_err(|why| why.text)
+        system_by_name(system)?.parse_current_timing(&now).map_err(|why| why.message)
     }
 
     #[test]
     fn every_candidate_is_valid_and_parses_from_its_displayed_form() {
-        for system in ALL {
-            assert_eq!(parse_now(system.name, ""), Ok(system.defaults));
-            for timing in (system.candidates)() {
-                let now: String =
-                    (system.knobs)(timing).iter().map(|(k, v)| format!("{k}={v},")).collect();
-                assert_eq!(parse_now(system.name, &now), Ok(timing), "{now}");
-                let store_timing = (system.store_timing)(timing);
+        for system in ALL_SYSTEMS {
+            assert_eq!(parse_now_flag(system.name, ""), Ok(system.default_timing));
+            for timing in (system.candidate_timings)() {
+                let now: String = (system.setting_columns)(timing)
+                    .iter()
+                    .map(|(k, v)| format!("{k}={v},"))
+                    .collect();
+                assert_eq!(parse_now_flag(system.name, &now), Ok(timing), "{now}");
+                let store_timing = (system.to_store_timing)(timing);
                 assert!(
                     store_timing.tick <= store_timing.heartbeat
-                        && store_timing.heartbeat + store_timing.tick <= store_timing.election.min,
+                        && store_timing.heartbeat + store_timing.tick
+                            <= store_timing.election_timeout.min,
                     "{now}"
                 );
             }
@@ -68,15 +74,16 @@ mod tests {
             ("tikv", "raft-heartbeat-ticks=10", "fewer"),
             ("store", "heartbeat=1s,election=1s", "shorter"),
         ] {
-            let error = parse_now(system, now).unwrap_err();
+            let error = parse_now_flag(system, now).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
     }
 
     #[test]
     fn settings_are_formatted_in_each_systems_syntax() {
-        let written =
-            |system, now| (named(system).unwrap().format_settings)(parse_now(system, now).unwrap());
+        let written = |system, now| {
+            (system_by_name(system).unwrap().format_settings)(parse_now_flag(system, now).unwrap())
+        };
         assert_eq!(written("etcd", ""), "--heartbeat-interval=100 --election-timeout=1000");
         assert_eq!(written("consul", ""), "performance { raft_multiplier = 5 }");
         assert_eq!(written("nomad", ""), "server { raft_multiplier = 1 }");
@@ -86,7 +93,7 @@ mod tests {
         );
         let pasted = "--heartbeat-interval=200 --election-timeout=2000";
         assert_eq!(written("etcd", pasted), pasted);
-        let ticked = (etcd::ETCD.store_timing)(parse_now("etcd", "election=1050").unwrap());
-        assert_eq!(ticked, Timing::from_ms(100, 100, [1_000, 1_900]));
+        let ticked = (etcd::ETCD.to_store_timing)(parse_now_flag("etcd", "election=1050").unwrap());
+        assert_eq!(ticked, RaftTiming::from_ms(100, 100, [1_000, 1_900]));
     }
 }

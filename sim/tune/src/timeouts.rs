@@ -21,4 +21,4 @@ mod trial;
 
 pub use disruption::Disruption;
 pub use outcome::TuneResult;
-pub use run::{TuneConfig, Tuner};
+pub use run::{TimeoutTuner, TuneConfig};

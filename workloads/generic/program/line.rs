@@ -5,38 +5,41 @@
 //! Two forms are operations. An *event* is Jepsen's, in JSON or EDN: `{"type": "invoke", "f": "read", ..}`.
 //! The *short form* reports a whole operation after the fact: `{"f": "write", "key": "a", "in": 1}`.
 
-use host::settings::nearest;
+use host::settings::suggest_spelling;
 use judge::Datum;
-use judge::recorded::{Entry, Kind};
+use judge::recorded::{JepsenEvent, JepsenEventType};
 use programs::Request;
 use serde_json::{Map, Value};
 
 /// An operation as a client printed it.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Printed {
+pub(super) enum PrintedOperation {
     /// An invocation or a completion.
-    Event(Entry),
+    Event(JepsenEvent),
     /// A whole operation in the short form.
-    Short { request: Request, kind: Kind, output: Datum },
+    ShortForm { request: Request, status: JepsenEventType, output: Datum },
 }
 
-const EXPECTED: &str = concat!(
+const EXPECTED_FORMAT_HINT: &str = concat!(
     "expected one JSON object or EDN map on a line of its own, such as ",
     r#"{"type": "invoke", "process": 0, "f": "write", "key": "a", "value": 1}"#
 );
 const EVENT_TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
 /// Field names that a short-form read may use by mistake instead of `out`. If it has none of them,
 /// a missing `out` means null.
-const RESULT_FIELDS: [&str; 9] =
+const MISTAKEN_RESULT_FIELDS: [&str; 9] =
     ["in", "value", "val", "v", "result", "res", "output", "got", "data"];
 
 /// Parses a line. Returns its operation, `None` for ordinary output, or an error if the operation
 /// is invalid.
-pub(super) fn parse(line: &str, is_stdout: bool) -> Result<Option<Printed>, String> {
+pub(super) fn parse_operation_line(
+    line: &str,
+    is_stdout: bool,
+) -> Result<Option<PrintedOperation>, String> {
     let line = line.trim_start_matches('\u{feff}').trim();
-    if let Some(object) = json_object(line) {
+    if let Some(object) = parse_json_object(line) {
         if is_operation(&object) {
-            return json_operation(line, &object);
+            return parse_json_operation(line, &object);
         }
         // Go's encoding/json keeps the capitals of a struct's fields.
         let lowercase =
@@ -47,16 +50,18 @@ pub(super) fn parse(line: &str, is_stdout: bool) -> Result<Option<Printed>, Stri
     let marks = [":f ", ":type :invoke", ":type :ok"];
     let is_edn = line.starts_with(['{', '#']) && marks.iter().any(|mark| line.contains(mark));
     if is_edn {
-        return event(line);
+        return parse_event_line(line);
     }
     // stderr has tracebacks and shell traces, which quote the code that prints operations.
-    if (line.starts_with('{') && has_f_field(line)) || (is_stdout && is_misplaced(line)) {
-        return Err(format!("the line is not valid JSON; {EXPECTED}"));
+    if (line.starts_with('{') && has_function_field(line))
+        || (is_stdout && is_misformatted_operation(line))
+    {
+        return Err(format!("the line is not valid JSON; {EXPECTED_FORMAT_HINT}"));
     }
     Ok(None)
 }
 
-fn json_object(text: &str) -> Option<Map<String, Value>> {
+fn parse_json_object(text: &str) -> Option<Map<String, Value>> {
     text.starts_with('{').then(|| serde_json::from_str(text).ok())?
 }
 
@@ -78,48 +83,52 @@ fn event_type(object: &Map<String, Value>) -> Option<&str> {
 }
 
 /// Whether `text` has a field `f`, in the syntax of JSON, Python, JavaScript or Ruby.
-fn has_f_field(text: &str) -> bool {
+fn has_function_field(text: &str) -> bool {
     let spellings = ["\"f\"", "'f'", "{f:", " f: ", ",f:", ":f=>"];
     spellings.iter().any(|spelling| text.contains(spelling))
 }
 
 /// Whether a line is part of a pretty-printed operation, or contains an operation after a prefix or
 /// in an array.
-fn is_misplaced(line: &str) -> bool {
+fn is_misformatted_operation(line: &str) -> bool {
     let is_field =
         ["\"f\":", "\"f\" :", "'f':", "f: '"].iter().any(|field| line.starts_with(field));
     let rest = line.find('{').map_or("", |start| &line[start..]);
-    let is_list = line.starts_with('[') && line.ends_with("}]") && has_f_field(line);
+    let is_list = line.starts_with('[') && line.ends_with("}]") && has_function_field(line);
     is_field
         || is_list
-        || json_object(rest).is_some_and(|o| o.contains_key("f") && is_operation(&o))
+        || parse_json_object(rest).is_some_and(|o| o.contains_key("f") && is_operation(&o))
 }
 
-fn json_operation(line: &str, object: &Map<String, Value>) -> Result<Option<Printed>, String> {
+fn parse_json_operation(
+    line: &str,
+    object: &Map<String, Value>,
+) -> Result<Option<PrintedOperation>, String> {
     let is_short = object.contains_key("in") || object.contains_key("out");
     if event_type(object).is_none() && (is_short || !object.contains_key("type")) {
-        return short_form(object).map(Some);
+        return parse_short_form(object).map(Some);
     }
     // If a misspelt `key` were ignored, all operations would be checked against the same register.
-    let is_like_key = |name: &&String| nearest(name, ["key"]).is_some();
+    let is_like_key = |name: &&String| suggest_spelling(name, ["key"]).is_some();
     if let Some(name) = object.keys().find(is_like_key).filter(|_| !object.contains_key("key")) {
         return Err(format!("there is no field `{name}`; the key goes into `key`"));
     }
-    event(line)
+    parse_event_line(line)
 }
 
-fn event(line: &str) -> Result<Option<Printed>, String> {
-    let Some(mut entry) = Entry::parse(line)? else { return Ok(None) };
+fn parse_event_line(line: &str) -> Result<Option<PrintedOperation>, String> {
+    let Some(mut entry) = JepsenEvent::parse(line)? else { return Ok(None) };
     entry.key = entry.key.map(normalise_numbers);
     entry.value = normalise_numbers(entry.value);
-    Ok(Some(Printed::Event(entry)))
+    Ok(Some(PrintedOperation::Event(entry)))
 }
 
-fn short_form(object: &Map<String, Value>) -> Result<Printed, String> {
-    let field = |name: &str| object.get(name).filter(|value| !value.is_null()).map(short_value);
+fn parse_short_form(object: &Map<String, Value>) -> Result<PrintedOperation, String> {
+    let field =
+        |name: &str| object.get(name).filter(|value| !value.is_null()).map(short_form_datum);
     let f = object.get("f").and_then(Value::as_str);
     let f = f.ok_or("`f` is missing; expected \"write\", \"read\", \"cas\" or \"delete\"")?;
-    let kind = status(object.get("status"))?;
+    let kind = parse_op_status(object.get("status"))?;
     let key = field("key").ok_or("`key` is missing")?;
     let (f, input, output) = match f {
         "write" | "put" => {
@@ -129,10 +138,12 @@ fn short_form(object: &Map<String, Value>) -> Result<Printed, String> {
         "read" | "get" => {
             let stray = object.keys().find(|name| {
                 let name = name.to_lowercase();
-                RESULT_FIELDS.contains(&name.as_str())
-                    || (name.len() > 2 && nearest(&name, ["out"]).is_some())
+                MISTAKEN_RESULT_FIELDS.contains(&name.as_str())
+                    || (name.len() > 2 && suggest_spelling(&name, ["out"]).is_some())
             });
-            if let Some(name) = stray.filter(|_| kind == Kind::Ok && !object.contains_key("out")) {
+            if let Some(name) =
+                stray.filter(|_| kind == JepsenEventType::Ok && !object.contains_key("out"))
+            {
                 return Err(format!(
                     "a read has `{name}` but no `out`, the value that was read or null"
                 ));
@@ -146,7 +157,7 @@ fn short_form(object: &Map<String, Value>) -> Result<Printed, String> {
             if !matches!(swapped, Datum::Bool(_)) {
                 return Err("`out` of a cas is true or false: whether it swapped".to_string());
             }
-            ("cas", Datum::List(pair.iter().map(short_value).collect()), swapped)
+            ("cas", Datum::List(pair.iter().map(short_form_datum).collect()), swapped)
         }
         "delete" => ("delete", Datum::Absent, Datum::Absent),
         other => {
@@ -159,24 +170,28 @@ fn short_form(object: &Map<String, Value>) -> Result<Printed, String> {
     let mut request = Request::new(f, Some(key), input);
     request.process =
         field("process").or(field("client")).map(|p| p.to_string()).unwrap_or_default();
-    Ok(Printed::Short { request, kind, output })
+    Ok(PrintedOperation::ShortForm { request, status: kind, output })
 }
 
-fn status(status: Option<&Value>) -> Result<Kind, String> {
-    let Some(status) = status.filter(|status| !status.is_null()) else { return Ok(Kind::Ok) };
+fn parse_op_status(status: Option<&Value>) -> Result<JepsenEventType, String> {
+    let Some(status) = status.filter(|status| !status.is_null()) else {
+        return Ok(JepsenEventType::Ok);
+    };
     // Any other status means an unknown outcome. That is safe unless the client meant success.
     let success = ["ok", "okay", "success", "succeeded", "done", "acked"];
     match status.as_str() {
-        Some("ok") => Ok(Kind::Ok),
-        Some("fail") => Ok(Kind::Fail),
-        Some(word) if !success.contains(&word.to_lowercase().as_str()) => Ok(Kind::Info),
-        None if *status == true || matches!(status.as_u64(), Some(200..=299)) => Ok(Kind::Ok),
+        Some("ok") => Ok(JepsenEventType::Ok),
+        Some("fail") => Ok(JepsenEventType::Fail),
+        Some(word) if !success.contains(&word.to_lowercase().as_str()) => Ok(JepsenEventType::Info),
+        None if *status == true || matches!(status.as_u64(), Some(200..=299)) => {
+            Ok(JepsenEventType::Ok)
+        }
         _ => Err(format!("`status` is {status}; expected \"ok\", \"fail\" or \"info\"")),
     }
 }
 
 /// In the short form a value equals its own JSON text, because many servers return every value as a string.
-fn short_value(value: &Value) -> Datum {
+fn short_form_datum(value: &Value) -> Datum {
     let spelled = value.as_str().and_then(|text| {
         let parsed: Value = serde_json::from_str(text).ok()?;
         let canonical = parsed.to_string();
@@ -203,10 +218,10 @@ mod tests {
 
     use super::*;
 
-    fn short(line: &str) -> (String, Kind) {
-        match parse(line, true) {
-            Ok(Some(Printed::Short { request, kind, output })) => {
-                (request.describe_result(kind, &output), kind)
+    fn describe_short_form(line: &str) -> (String, JepsenEventType) {
+        match parse_operation_line(line, true) {
+            Ok(Some(PrintedOperation::ShortForm { request, status, output })) => {
+                (request.describe_result(status, &output), status)
             }
             other => panic!("{line}: {other:?}"),
         }
@@ -215,21 +230,29 @@ mod tests {
     #[test]
     fn the_short_form_is_a_whole_operation() {
         assert_eq!(
-            short(r#"{"f": "put", "key": "a", "in": 1}"#),
-            (r#"write "a" = 1"#.into(), Kind::Ok)
+            describe_short_form(r#"{"f": "put", "key": "a", "in": 1}"#),
+            (r#"write "a" = 1"#.into(), JepsenEventType::Ok)
         );
-        assert_eq!(short("\u{feff}{\"f\":\"read\",\"key\":7,\"ts\":1}\r").0, "read 7 -> null");
         assert_eq!(
-            short(r#"{"f":"write","key":"a","in":1,"status":"indeterminate"}"#).1,
-            Kind::Info
+            describe_short_form("\u{feff}{\"f\":\"read\",\"key\":7,\"ts\":1}\r").0,
+            "read 7 -> null"
         );
-        assert!(short(r#"{"f":"cas","key":"a","in":[1,2],"out":false}"#).0.ends_with("-> false"));
+        assert_eq!(
+            describe_short_form(r#"{"f":"write","key":"a","in":1,"status":"indeterminate"}"#).1,
+            JepsenEventType::Info
+        );
+        assert!(
+            describe_short_form(r#"{"f":"cas","key":"a","in":[1,2],"out":false}"#)
+                .0
+                .ends_with("-> false")
+        );
     }
 
     #[test]
     fn a_number_equals_its_text() {
-        let read =
-            |out: &str| parse(&format!(r#"{{"f": "read", "key": "a", "out": {out}}}"#), true);
+        let read = |out: &str| {
+            parse_operation_line(&format!(r#"{{"f": "read", "key": "a", "out": {out}}}"#), true)
+        };
         assert_eq!(read("7"), read(r#""7""#));
         assert_eq!(read("[1.5]"), read(r#""[1.5]""#));
         assert_ne!(read("7"), read(r#""07""#));
@@ -240,8 +263,8 @@ mod tests {
     fn json_and_edn_events_are_the_same() {
         let json = r#"{"type": "invoke", "process": 0, "f": "cas", "key": "k", "value": [1, "2"]}"#;
         let edn = r#"{:type :invoke, :process 0, :f :cas, :key "k", :value [1 2]}"#;
-        assert!(matches!(parse(json, true), Ok(Some(Printed::Event(_)))));
-        assert_eq!(parse(json, true), parse(edn, true));
+        assert!(matches!(parse_operation_line(json, true), Ok(Some(PrintedOperation::Event(_)))));
+        assert_eq!(parse_operation_line(json, true), parse_operation_line(edn, true));
     }
 
     #[test]
@@ -257,9 +280,9 @@ mod tests {
             r#"print(json.dumps({"f": "write", "key": "a", "in": 1}))"#,
             r#"+ echo '{"f": "write", "key": "a", "in": 1}'"#,
         ] {
-            assert_eq!(parse(line, true), Ok(None), "{line}");
+            assert_eq!(parse_operation_line(line, true), Ok(None), "{line}");
         }
-        assert_eq!(parse(r#""f": "write","#, false), Ok(None));
+        assert_eq!(parse_operation_line(r#""f": "write","#, false), Ok(None));
     }
 
     #[test]
@@ -282,7 +305,7 @@ mod tests {
             (r#"{"type": "invoke", "f": "read", "Key": "a"}"#, "no field `Key`"),
             (r#"{"type": "start", "f": "read", "key": "a"}"#, "start"),
         ] {
-            let error = parse(line, true).expect_err(line);
+            let error = parse_operation_line(line, true).expect_err(line);
             assert!(error.contains(why), "{line}: {error}");
         }
     }
@@ -292,12 +315,12 @@ mod tests {
         #[test]
         fn corrupt_operation_is_parsed_or_rejected(tail in "[ -~]{0,30}", cut in 28usize..36) {
             let line = format!("{}{tail}", &r#"{"f": "write", "key": "a", "in": 12}"#[..cut]);
-            prop_assert_ne!(parse(&line, true), Ok(None));
+            prop_assert_ne!(parse_operation_line(&line, true), Ok(None));
         }
 
         #[test]
         fn no_line_panics(line in r#"[{}\[\]":,# a-f0-9\\é]{0,40}"#) {
-            let _ = parse(&line, true);
+            let _ = parse_operation_line(&line, true);
         }
     }
 }

@@ -10,7 +10,7 @@
 //! been validated against its schema.
 
 /// The wire type of a field.
-pub(crate) enum Kind {
+pub(crate) enum WireType {
     /// A fixed number of bytes.
     Fixed(usize),
     /// A string, nullable if `true`.
@@ -18,51 +18,54 @@ pub(crate) enum Kind {
     /// Nullable bytes.
     Blob,
     /// An array of the given type, nullable if `true`.
-    List(&'static Kind, bool),
+    Array(&'static WireType, bool),
     /// A nested struct.
-    Group(&'static Group),
+    Struct(&'static StructSchema),
 }
 
 /// A field's type, and the first and last version that have the field.
-pub(crate) struct Field(pub(crate) Kind, pub(crate) i16, pub(crate) i16);
+pub(crate) struct VersionedField(pub(crate) WireType, pub(crate) i16, pub(crate) i16);
 
 /// A tagged field: its tag, its type, and the first version that has it.
-pub(crate) struct Tagged(pub(crate) u32, pub(crate) Kind, pub(crate) i16);
+pub(crate) struct TaggedField(pub(crate) u32, pub(crate) WireType, pub(crate) i16);
 
 /// A struct: its fields in order, followed in flexible versions by tagged fields.
-pub(crate) struct Group {
-    pub(crate) fields: &'static [Field],
-    pub(crate) tagged: &'static [Tagged],
+pub(crate) struct StructSchema {
+    pub(crate) fields: &'static [VersionedField],
+    pub(crate) tagged_fields: &'static [TaggedField],
 }
 
-impl Group {
+impl StructSchema {
     /// Returns the types of the fields present in `version`.
-    pub(crate) fn kinds(&self, version: i16) -> impl Iterator<Item = &'static Kind> + use<> {
+    pub(crate) fn field_types(
+        &self,
+        version: i16,
+    ) -> impl Iterator<Item = &'static WireType> + use<> {
         self.fields.iter().filter(move |f| (f.1..=f.2).contains(&version)).map(|f| &f.0)
     }
 }
 
-/// A message's schema. `flexible` is the first version with compact lengths and tagged fields.
-pub(crate) struct Schema {
-    pub(crate) flexible: i16,
-    pub(crate) body: &'static Group,
+/// A message's schema. `first_flexible_version` is the first version with compact lengths and tagged fields.
+pub(crate) struct MessageSchema {
+    pub(crate) first_flexible_version: i16,
+    pub(crate) body: &'static StructSchema,
 }
 
-const FIRST: i16 = 0;
-const LAST: i16 = i16::MAX;
-const I8: Kind = Kind::Fixed(1);
-const I16: Kind = Kind::Fixed(2);
-const I32: Kind = Kind::Fixed(4);
-const I64: Kind = Kind::Fixed(8);
-const UUID: Kind = Kind::Fixed(16);
-const TEXT: Kind = Kind::Text(false);
-const BLOB: Kind = Kind::Blob;
+const FIRST_VERSION: i16 = 0;
+const LAST_VERSION: i16 = i16::MAX;
+const I8: WireType = WireType::Fixed(1);
+const I16: WireType = WireType::Fixed(2);
+const I32: WireType = WireType::Fixed(4);
+const I64: WireType = WireType::Fixed(8);
+const UUID: WireType = WireType::Fixed(16);
+const TEXT: WireType = WireType::Text(false);
+const BLOB: WireType = WireType::Blob;
 
 macro_rules! kind {
-    ([$of:tt]) => { Kind::List(&kind!($of), false) };
-    (([$of:tt] or none)) => { Kind::List(&kind!($of), true) };
-    ((TEXT or none)) => { Kind::Text(true) };
-    ({ $($fields:tt)* }) => { Kind::Group(&group!($($fields)*)) };
+    ([$of:tt]) => { WireType::Array(&kind!($of), false) };
+    (([$of:tt] or none)) => { WireType::Array(&kind!($of), true) };
+    ((TEXT or none)) => { WireType::Text(true) };
+    ({ $($fields:tt)* }) => { WireType::Struct(&group!($($fields)*)) };
     ($word:ident) => { $word };
 }
 
@@ -80,33 +83,33 @@ macro_rules! group {
         $($kind:tt $(since $first:literal)? $(until $last:literal)?),*
         $(; $($tag:literal $tagged:tt since $version:literal),+)?
     ) => {
-        Group {
-            fields: &[$(Field(kind!($kind), or!(FIRST $($first)?), or!(LAST $($last)?))),*],
-            tagged: &[$($(Tagged($tag, kind!($tagged), $version)),+)?],
+        StructSchema {
+            fields: &[$(VersionedField(kind!($kind), or!(FIRST_VERSION $($first)?), or!(LAST_VERSION $($last)?))),*],
+            tagged_fields: &[$($(TaggedField($tag, kind!($tagged), $version)),+)?],
         }
     };
 }
 
 macro_rules! schemas {
-    ($($name:ident flexible since $flexible:literal { $($asked:tt)* } => { $($told:tt)* })+) => {
+    ($($name:ident flexible since $flexible:literal { $($request:tt)* } => { $($response:tt)* })+) => {
         pub(crate) mod request {
             //! Request schemas.
             use super::*;
-            $(pub(crate) static $name: Schema =
-                Schema { flexible: $flexible, body: &group!($($asked)*) };)+
+            $(pub(crate) static $name: MessageSchema =
+                MessageSchema { first_flexible_version: $flexible, body: &group!($($request)*) };)+
         }
 
         pub(crate) mod response {
             //! Response schemas.
             use super::*;
-            $(pub(crate) static $name: Schema =
-                Schema { flexible: $flexible, body: &group!($($told)*) };)+
+            $(pub(crate) static $name: MessageSchema =
+                MessageSchema { first_flexible_version: $flexible, body: &group!($($response)*) };)+
         }
     };
 }
 
 schemas! {
-    PRODUCE flexible since 9
+    PRODUCE_SCHEMA flexible since 9
         { (TEXT or none) since 3, I16, I32, [{ TEXT, [{ I32, BLOB }] }] }
         => {
             [{ TEXT, [{
@@ -117,7 +120,7 @@ schemas! {
         }
 
     // Some tagged fields belong to versions that are not served.
-    FETCH flexible since 12
+    FETCH_SCHEMA flexible since 12
         {
             I32, I32, I32, I32 since 3, I8 since 4, I32 since 7, I32 since 7,
             [{ TEXT, [{
@@ -136,11 +139,11 @@ schemas! {
             0 BLOB since 16
         }
 
-    LIST_OFFSETS flexible since 6
+    LIST_OFFSETS_SCHEMA flexible since 6
         { I32, I8 since 2, [{ TEXT, [{ I32, I32 since 4, I64 }] }] }
         => { I32 since 2, [{ TEXT, [{ I32, I16, I64, I64, I32 since 4 }] }] }
 
-    METADATA flexible since 9
+    METADATA_SCHEMA flexible since 9
         { ([{ UUID since 10, TEXT }] or none), I8 since 4, I8 since 8 until 10, I8 since 8 }
         => {
             I32 since 3, [{ I32, TEXT, I32, (TEXT or none) since 1 }], (TEXT or none) since 2, I32 since 1,
@@ -152,25 +155,25 @@ schemas! {
             I32 since 8 until 10
         }
 
-    FIND_COORDINATOR flexible since 3
+    FIND_COORDINATOR_SCHEMA flexible since 3
         { TEXT, I8 since 1 }
         => { I32 since 1, I16, (TEXT or none) since 1, I32, TEXT, I32 }
 
     // Version 1 is advertised but not served.
-    OFFSET_COMMIT flexible since 8
+    OFFSET_COMMIT_SCHEMA flexible since 8
         {
             TEXT, I32 since 1, TEXT since 1, (TEXT or none) since 7, I64 since 2 until 4,
             [{ TEXT, [{ I32, I64, I32 since 6, I64 since 1 until 1, (TEXT or none) }] }]
         }
         => { I32 since 3, [{ TEXT, [{ I32, I16 }] }] }
 
-    OFFSET_FETCH flexible since 6
+    OFFSET_FETCH_SCHEMA flexible since 6
         { TEXT, ([{ TEXT, [I32] }] or none), I8 since 7 }
         => {
             I32 since 3, [{ TEXT, [{ I32, I64, I32 since 5, (TEXT or none), I16 }] }], I16 since 2
         }
 
-    JOIN_GROUP flexible since 6
+    JOIN_GROUP_SCHEMA flexible since 6
         {
             TEXT, I32, I32 since 1, TEXT, (TEXT or none) since 5, TEXT, [{ TEXT, BLOB }]
         }
@@ -178,19 +181,19 @@ schemas! {
             I32 since 2, I16, I32, TEXT, TEXT, TEXT, [{ TEXT, (TEXT or none) since 5, BLOB }]
         }
 
-    HEARTBEAT flexible since 4
+    HEARTBEAT_SCHEMA flexible since 4
         { TEXT, I32, TEXT, (TEXT or none) since 3 }
         => { I32 since 1, I16 }
 
-    LEAVE_GROUP flexible since 4
+    LEAVE_GROUP_SCHEMA flexible since 4
         { TEXT, TEXT until 2, [{ TEXT, (TEXT or none) }] since 3 }
         => { I32 since 1, I16, [{ TEXT, (TEXT or none), I16 }] since 3 }
 
-    SYNC_GROUP flexible since 4
+    SYNC_GROUP_SCHEMA flexible since 4
         { TEXT, I32, TEXT, (TEXT or none) since 3, [{ TEXT, BLOB }] }
         => { I32 since 1, I16, BLOB }
 
-    DESCRIBE_GROUPS flexible since 5
+    DESCRIBE_GROUPS_SCHEMA flexible since 5
         { [TEXT], I8 since 3 }
         => {
             I32 since 1,
@@ -200,38 +203,38 @@ schemas! {
             }]
         }
 
-    LIST_GROUPS flexible since 3
+    LIST_GROUPS_SCHEMA flexible since 3
         { [TEXT] since 4 }
         => { I32 since 1, I16, [{ TEXT, TEXT, TEXT since 4 }] }
 
-    API_VERSIONS flexible since 3
+    API_VERSIONS_SCHEMA flexible since 3
         { TEXT since 3, TEXT since 3 }
         => {
             I16, [{ I16, I16, I16 }], I32 since 1;
             0 [{ TEXT, I16, I16 }] since 3, 1 I64 since 3, 2 [{ TEXT, I16, I16 }] since 3, 3 I8 since 3
         }
 
-    CREATE_TOPICS flexible since 5
+    CREATE_TOPICS_SCHEMA flexible since 5
         { [{ TEXT, I32, I16, [{ I32, [I32] }], [{ TEXT, (TEXT or none) }] }], I32, I8 since 1 }
         => { I32 since 2, [{ TEXT, I16, (TEXT or none) since 1 }] }
 
-    DELETE_TOPICS flexible since 4
+    DELETE_TOPICS_SCHEMA flexible since 4
         { [TEXT], I32 }
         => { I32 since 1, [{ TEXT, I16, (TEXT or none) since 5 }] }
 
-    DELETE_RECORDS flexible since 2
+    DELETE_RECORDS_SCHEMA flexible since 2
         { [{ TEXT, [{ I32, I64 }] }], I32 }
         => { I32, [{ TEXT, [{ I32, I64, I16 }] }] }
 
-    INIT_PRODUCER_ID flexible since 2
+    INIT_PRODUCER_ID_SCHEMA flexible since 2
         { (TEXT or none), I32, I64 since 3, I16 since 3 }
         => { I32, I16, I64, I16 }
 
-    OFFSET_FOR_LEADER_EPOCH flexible since 4
+    OFFSET_FOR_LEADER_EPOCH_SCHEMA flexible since 4
         { I32 since 3, [{ TEXT, [{ I32, I32, I32 }] }] }
         => { I32 since 2, [{ TEXT, [{ I16, I32, I32, I64 }] }] }
 
-    DESCRIBE_CONFIGS flexible since 4
+    DESCRIBE_CONFIGS_SCHEMA flexible since 4
         { [{ I8, TEXT, ([TEXT] or none) }], I8, I8 since 3 }
         => {
             I32,
@@ -244,35 +247,35 @@ schemas! {
             }]
         }
 
-    ALTER_CONFIGS flexible since 2
+    ALTER_CONFIGS_SCHEMA flexible since 2
         { [{ I8, TEXT, [{ TEXT, (TEXT or none) }] }], I8 }
         => { I32, [{ I16, (TEXT or none), I8, TEXT }] }
 
-    CREATE_PARTITIONS flexible since 2
+    CREATE_PARTITIONS_SCHEMA flexible since 2
         { [{ TEXT, I32, ([{ [I32] }] or none) }], I32, I8 }
         => { I32, [{ TEXT, I16, (TEXT or none) }] }
 
-    DELETE_GROUPS flexible since 2
+    DELETE_GROUPS_SCHEMA flexible since 2
         { [TEXT] }
         => { I32, [{ TEXT, I16 }] }
 
-    INCREMENTAL_ALTER_CONFIGS flexible since 1
+    INCREMENTAL_ALTER_CONFIGS_SCHEMA flexible since 1
         { [{ I8, TEXT, [{ TEXT, I8, (TEXT or none) }] }], I8 }
         => { I32, [{ I16, (TEXT or none), I8, TEXT }] }
 
-    OFFSET_DELETE flexible since 99
+    OFFSET_DELETE_SCHEMA flexible since 99
         { TEXT, [{ TEXT, [{ I32 }] }] }
         => { I16, I32, [{ TEXT, [{ I32, I16 }] }] }
 
-    DESCRIBE_CLUSTER flexible since 0
+    DESCRIBE_CLUSTER_SCHEMA flexible since 0
         { I8 }
         => { I32, I16, (TEXT or none), TEXT, I32, [{ I32, TEXT, I32, (TEXT or none) }], I32 }
 
-    ALTER_PARTITION flexible since 0
+    ALTER_PARTITION_SCHEMA flexible since 0
         { I32, I64, [{ UUID, [{ I32, I32, [I32], I8, I32 }] }] }
         => { I32, I16, [{ UUID, [{ I32, I16, I32, I32, [I32], I8, I32 }] }] }
 
-    BROKER_REGISTRATION flexible since 0
+    BROKER_REGISTRATION_SCHEMA flexible since 0
         {
             I32, TEXT, UUID, [{ TEXT, TEXT, I16, I16 }], [{ TEXT, I16, I16 }], (TEXT or none), I8 since 1,
             [UUID] since 2
@@ -280,11 +283,11 @@ schemas! {
         => { I32, I16, I64 }
 
     // The tagged field belongs to a version that is not served.
-    BROKER_HEARTBEAT flexible since 0
+    BROKER_HEARTBEAT_SCHEMA flexible since 0
         { I32, I64, I64, I8, I8; 0 BLOB since 1 }
         => { I32, I16, I8, I8, I8 }
 
-    ALLOCATE_PRODUCER_IDS flexible since 0
+    ALLOCATE_PRODUCER_IDS_SCHEMA flexible since 0
         { I32, I64 }
         => { I32, I16, I64, I32 }
 }

@@ -7,12 +7,12 @@
 
 use std::borrow::Cow;
 
-use super::unpack::Sink;
+use super::unpack::ChunkSink;
 use super::{BatchError, gzip, lz4, snappy, zstd};
 
 /// Reserves space for `additional` bytes. Doubles the capacity as `Vec` does, but exceeds `cap`
 /// only if the bytes would not fit otherwise.
-fn grow(out: &mut Vec<u8>, additional: usize, cap: usize) {
+fn reserve_capped(out: &mut Vec<u8>, additional: usize, cap: usize) {
     let needed = out.len() + additional;
     if needed > out.capacity() {
         let wanted = out.capacity().saturating_mul(2).min(cap).max(needed);
@@ -57,7 +57,7 @@ impl Codec {
     }
 
     /// The kind of CPU work that is charged for compression, or `None` if there is no compression.
-    pub fn work(self) -> Option<&'static str> {
+    pub fn cpu_work_kind(self) -> Option<&'static str> {
         match self {
             Codec::None => None,
             Codec::Gzip => Some("gzip_compress"),
@@ -67,6 +67,12 @@ impl Codec {
         }
     }
 
+    /// The released name of [`Self::cpu_work_kind`].
+    #[doc(hidden)]
+    pub fn work(self) -> Option<&'static str> {
+        self.cpu_work_kind()
+    }
+
     /// Extracts the codec from a batch's attributes.
     pub(super) fn from_attributes(attributes: i16) -> Result<Codec, BatchError> {
         let number = (attributes & 7) as usize;
@@ -74,7 +80,7 @@ impl Codec {
     }
 
     /// Returns the codec's bits in a batch's attributes.
-    pub(super) fn bits(self) -> i16 {
+    pub(super) fn attribute_bits(self) -> i16 {
         self as i16
     }
 
@@ -97,7 +103,7 @@ impl Codec {
         bytes: &[u8],
         cap: usize,
         max_buffered: usize,
-        sink: Sink<'_>,
+        sink: ChunkSink<'_>,
     ) -> Result<(), BatchError> {
         let mut left = cap;
         let mut bounded = |chunk: &[u8]| {
@@ -120,7 +126,7 @@ impl Codec {
         }
         let mut out = Vec::new();
         self.decompress_chunks(bytes, cap, cap, &mut |chunk| {
-            grow(&mut out, chunk.len(), cap);
+            reserve_capped(&mut out, chunk.len(), cap);
             out.extend_from_slice(chunk);
             Ok(())
         })?;

@@ -8,7 +8,7 @@ use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 
 use super::BatchError;
-use super::unpack::Sink;
+use super::unpack::ChunkSink;
 
 /// The number of bytes to decompress per read.
 const CHUNK_LEN: usize = 4 << 10;
@@ -18,7 +18,7 @@ pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
     out.write_all(bytes).and_then(|()| out.finish()).expect("writing to a Vec cannot fail")
 }
 
-pub(super) fn decompress(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
+pub(super) fn decompress(bytes: &[u8], sink: ChunkSink<'_>) -> Result<(), BatchError> {
     let mut decoder = MultiGzDecoder::new(bytes);
     let mut chunk = [0; CHUNK_LEN];
     loop {

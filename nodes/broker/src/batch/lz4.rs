@@ -12,23 +12,23 @@ use lz4_flex::block::decompress_into_with_dict;
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
 use super::BatchError;
-use super::unpack::Sink;
+use super::unpack::ChunkSink;
 
 const MAGIC: u32 = 0x184d_2204;
 /// The maximum back-reference distance, in bytes.
-const WINDOW: usize = 64 << 10;
+const WINDOW_BYTES: usize = 64 << 10;
 /// The maximum number of output bytes per input byte of a block.
-const MAX_EXPANSION: usize = 255;
-const MALFORMED: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
+const MAX_EXPANSION_RATIO: usize = 255;
+const MALFORMED_FRAME: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
 
-const INDEPENDENT: u8 = 0x20;
-const BLOCK_CHECKSUMS: u8 = 0x10;
-const CONTENT_SIZE: u8 = 0x08;
-const CONTENT_CHECKSUM: u8 = 0x04;
-const RESERVED: u8 = 0x02;
-const DICTIONARY: u8 = 0x01;
+const FLAG_INDEPENDENT_BLOCKS: u8 = 0x20;
+const FLAG_BLOCK_CHECKSUMS: u8 = 0x10;
+const FLAG_CONTENT_SIZE: u8 = 0x08;
+const FLAG_CONTENT_CHECKSUM: u8 = 0x04;
+const FLAG_RESERVED: u8 = 0x02;
+const FLAG_DICTIONARY_ID: u8 = 0x01;
 /// The bit in a block's size field that marks the block as uncompressed.
-const UNCOMPRESSED: u32 = 1 << 31;
+const BLOCK_UNCOMPRESSED_BIT: u32 = 1 << 31;
 
 pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
     let info = FrameInfo::new().block_size(BlockSize::Max64KB);
@@ -37,66 +37,66 @@ pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
     out.finish().expect("writing to a Vec cannot fail")
 }
 
-pub(super) fn decompress(bytes: &[u8], sink: Sink<'_>) -> Result<(), BatchError> {
+pub(super) fn decompress(bytes: &[u8], sink: ChunkSink<'_>) -> Result<(), BatchError> {
     let mut rest = bytes;
     if read_u32(&mut rest)? != MAGIC {
-        return Err(MALFORMED);
+        return Err(MALFORMED_FRAME);
     }
-    let (&[flags, sizes], tail) = rest.split_first_chunk::<2>().ok_or(MALFORMED)?;
-    if flags >> 6 != 1 || flags & (RESERVED | DICTIONARY) != 0 {
-        return Err(MALFORMED);
+    let (&[flags, sizes], tail) = rest.split_first_chunk::<2>().ok_or(MALFORMED_FRAME)?;
+    if flags >> 6 != 1 || flags & (FLAG_RESERVED | FLAG_DICTIONARY_ID) != 0 {
+        return Err(MALFORMED_FRAME);
     }
     let block_max = match sizes >> 4 & 7 {
         size @ 4..=7 => 1usize << (8 + 2 * size),
-        _ => return Err(MALFORMED),
+        _ => return Err(MALFORMED_FRAME),
     };
     // Skip the declared content size, if present, and the one-byte header checksum.
-    let skip = if flags & CONTENT_SIZE != 0 { 9 } else { 1 };
-    rest = tail.get(skip..).ok_or(MALFORMED)?;
+    let skip = if flags & FLAG_CONTENT_SIZE != 0 { 9 } else { 1 };
+    rest = tail.get(skip..).ok_or(MALFORMED_FRAME)?;
     let mut out = Vec::new();
     loop {
         let size = read_u32(&mut rest)?;
         if size == 0 {
             break;
         }
-        let length = (size & !UNCOMPRESSED) as usize;
+        let length = (size & !BLOCK_UNCOMPRESSED_BIT) as usize;
         if length > block_max || length > rest.len() {
-            return Err(MALFORMED);
+            return Err(MALFORMED_FRAME);
         }
         let (block, tail) = rest.split_at(length);
         rest = tail;
-        let linked = flags & INDEPENDENT == 0;
+        let linked = flags & FLAG_INDEPENDENT_BLOCKS == 0;
         // Keep only the output that the next block may refer back to.
-        let window = if linked { out.len().min(WINDOW) } else { 0 };
+        let window = if linked { out.len().min(WINDOW_BYTES) } else { 0 };
         out.drain(..out.len() - window);
-        if size & UNCOMPRESSED != 0 {
+        if size & BLOCK_UNCOMPRESSED_BIT != 0 {
             out.extend_from_slice(block);
         } else {
-            append(block, block_max, &mut out)?;
+            decompress_block(block, block_max, &mut out)?;
         }
         sink(&out[window..])?;
-        if flags & BLOCK_CHECKSUMS != 0 {
+        if flags & FLAG_BLOCK_CHECKSUMS != 0 {
             read_u32(&mut rest)?;
         }
     }
-    if flags & CONTENT_CHECKSUM != 0 {
+    if flags & FLAG_CONTENT_CHECKSUM != 0 {
         read_u32(&mut rest)?;
     }
-    if rest.is_empty() { Ok(()) } else { Err(MALFORMED) }
+    if rest.is_empty() { Ok(()) } else { Err(MALFORMED_FRAME) }
 }
 
 /// Decompresses one block and appends it to `out`, which holds the window.
-fn append(block: &[u8], block_max: usize, out: &mut Vec<u8>) -> Result<(), BatchError> {
+fn decompress_block(block: &[u8], block_max: usize, out: &mut Vec<u8>) -> Result<(), BatchError> {
     let window = out.len();
-    out.resize(window + block_max.min(block.len().saturating_mul(MAX_EXPANSION)), 0);
+    out.resize(window + block_max.min(block.len().saturating_mul(MAX_EXPANSION_RATIO)), 0);
     let (before, into) = out.split_at_mut(window);
-    let written = decompress_into_with_dict(block, into, before).map_err(|_| MALFORMED)?;
+    let written = decompress_into_with_dict(block, into, before).map_err(|_| MALFORMED_FRAME)?;
     out.truncate(window + written);
     Ok(())
 }
 
 fn read_u32(rest: &mut &[u8]) -> Result<u32, BatchError> {
-    let (word, tail) = rest.split_first_chunk::<4>().ok_or(MALFORMED)?;
+    let (word, tail) = rest.split_first_chunk::<4>().ok_or(MALFORMED_FRAME)?;
     *rest = tail;
     Ok(u32::from_le_bytes(*word))
 }

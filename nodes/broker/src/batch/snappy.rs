@@ -7,23 +7,23 @@
 use snap::raw::{Decoder, Encoder, decompress_len};
 
 use super::BatchError;
-use super::unpack::{Sink, lock_large_buffer};
+use super::unpack::{ChunkSink, lock_large_buffer};
 
-const MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
+const XERIAL_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// The length of the xerial header: magic, version and minimum compatible version.
-const HEADER_LEN: usize = 16;
+const XERIAL_HEADER_LEN: usize = 16;
 /// The uncompressed block size that xerial's library uses.
-const BLOCK: usize = 32 << 10;
+const XERIAL_BLOCK_LEN: usize = 32 << 10;
 /// The maximum expansion ratio. A three-byte copy element yields at most 64 bytes.
-const MAX_EXPANSION: usize = 22;
-const MALFORMED: BatchError = BatchError::Corrupt("a batch has invalid snappy data");
+const MAX_EXPANSION_RATIO: usize = 22;
+const MALFORMED_DATA: BatchError = BatchError::Corrupt("a batch has invalid snappy data");
 
 pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEADER_LEN + bytes.len() / 2 + 64);
-    out.extend_from_slice(MAGIC);
+    let mut out = Vec::with_capacity(XERIAL_HEADER_LEN + bytes.len() / 2 + 64);
+    out.extend_from_slice(XERIAL_MAGIC);
     out.extend_from_slice(&1i32.to_be_bytes());
     out.extend_from_slice(&1i32.to_be_bytes());
-    for block in bytes.chunks(BLOCK) {
+    for block in bytes.chunks(XERIAL_BLOCK_LEN) {
         let compressed =
             Encoder::new().compress_vec(block).expect("the block is within snappy's size limit");
         out.extend_from_slice(&(compressed.len() as i32).to_be_bytes());
@@ -38,19 +38,19 @@ pub(super) fn decompress(
     bytes: &[u8],
     cap: usize,
     max_buffered: usize,
-    sink: Sink<'_>,
+    sink: ChunkSink<'_>,
 ) -> Result<(), BatchError> {
     let mut out = Vec::new();
     let limits = (cap, max_buffered);
-    if !bytes.starts_with(MAGIC) {
+    if !bytes.starts_with(XERIAL_MAGIC) {
         return decompress_block(bytes, limits, &mut out, sink);
     }
-    let mut rest = bytes.get(HEADER_LEN..).ok_or(MALFORMED)?;
+    let mut rest = bytes.get(XERIAL_HEADER_LEN..).ok_or(MALFORMED_DATA)?;
     while !rest.is_empty() {
-        let (length, tail) = rest.split_first_chunk::<4>().ok_or(MALFORMED)?;
-        let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| MALFORMED)?;
+        let (length, tail) = rest.split_first_chunk::<4>().ok_or(MALFORMED_DATA)?;
+        let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| MALFORMED_DATA)?;
         if length > tail.len() {
-            return Err(MALFORMED);
+            return Err(MALFORMED_DATA);
         }
         let (compressed, tail) = tail.split_at(length);
         decompress_block(compressed, limits, &mut out, sink)?;
@@ -64,11 +64,11 @@ fn decompress_block(
     compressed: &[u8],
     (cap, max_buffered): (usize, usize),
     out: &mut Vec<u8>,
-    sink: Sink<'_>,
+    sink: ChunkSink<'_>,
 ) -> Result<(), BatchError> {
-    let declared_len = decompress_len(compressed).map_err(|_| MALFORMED)?;
-    if declared_len > compressed.len().saturating_mul(MAX_EXPANSION) {
-        return Err(MALFORMED);
+    let declared_len = decompress_len(compressed).map_err(|_| MALFORMED_DATA)?;
+    if declared_len > compressed.len().saturating_mul(MAX_EXPANSION_RATIO) {
+        return Err(MALFORMED_DATA);
     }
     if declared_len > cap {
         return Err(BatchError::TooLarge);
@@ -82,7 +82,11 @@ fn decompress_block(
     decompress_into(compressed, out, sink)
 }
 
-fn decompress_into(compressed: &[u8], out: &mut [u8], sink: Sink<'_>) -> Result<(), BatchError> {
-    let written = Decoder::new().decompress(compressed, out).map_err(|_| MALFORMED)?;
-    if written == out.len() { sink(out) } else { Err(MALFORMED) }
+fn decompress_into(
+    compressed: &[u8],
+    out: &mut [u8],
+    sink: ChunkSink<'_>,
+) -> Result<(), BatchError> {
+    let written = Decoder::new().decompress(compressed, out).map_err(|_| MALFORMED_DATA)?;
+    if written == out.len() { sink(out) } else { Err(MALFORMED_DATA) }
 }

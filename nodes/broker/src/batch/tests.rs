@@ -8,10 +8,14 @@ use proptest::prelude::*;
 
 use super::*;
 
-const LIMITS: Limits =
-    Limits { batch: 1 << 20, decompressed: 1 << 20, buffered: 1 << 20, request: 1 << 20 };
+const TEST_LIMITS: SizeLimits = SizeLimits {
+    batch_max: 1 << 20,
+    decompressed_max: 1 << 20,
+    buffered_max: 1 << 20,
+    request_max: 1 << 20,
+};
 
-fn record() -> impl Strategy<Value = Record> {
+fn arb_record() -> impl Strategy<Value = Record> {
     let bytes =
         || prop::option::of(prop::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from));
     (0i64..1 << 50, bytes(), bytes()).prop_map(|(timestamp, key, value)| Record {
@@ -22,48 +26,48 @@ fn record() -> impl Strategy<Value = Record> {
     })
 }
 
-fn codec() -> impl Strategy<Value = Codec> {
+fn arb_codec() -> impl Strategy<Value = Codec> {
     prop::sample::select(&Codec::ALL[..])
 }
 
-fn parse_one(bytes: Bytes) -> Result<Batch, BatchError> {
-    Ok(batches(bytes, Origin::Producer, &LIMITS)?.remove(0))
+fn parse_one_batch(bytes: Bytes) -> Result<RecordBatch, BatchError> {
+    Ok(parse_batches(bytes, BatchOrigin::Producer, &TEST_LIMITS)?.remove(0))
 }
 
 proptest! {
     #[test]
     fn encoded_records_round_trip(
-        records in prop::collection::vec(record(), 1..30),
-        codec in codec(),
+        records in prop::collection::vec(arb_record(), 1..30),
+        codec in arb_codec(),
         producer in prop::option::of((0i64..9, 0i16..9, 0i32..9)),
         at in 0i64..1 << 40,
         cut in any::<prop::sample::Index>(),
     ) {
-        let batch = parse_one(encode(&records, codec, producer)).unwrap().stamped(at, 7);
-        prop_assert_eq!((batch.first(), batch.last()), (at, at + records.len() as i64 - 1));
-        prop_assert_eq!(batch.header().count as usize, records.len());
-        let producer_fields = (batch.header().producer, batch.header().producer_epoch, batch.header().sequence);
+        let batch = parse_one_batch(encode_batch(&records, codec, producer)).unwrap().with_offset_and_epoch(at, 7);
+        prop_assert_eq!((batch.first_offset(), batch.last_offset()), (at, at + records.len() as i64 - 1));
+        prop_assert_eq!(batch.header().record_count as usize, records.len());
+        let producer_fields = (batch.header().producer_id, batch.header().producer_epoch, batch.header().base_sequence);
         prop_assert_eq!(producer_fields, producer.unwrap_or((-1, -1, -1)));
         let latest = records.iter().map(|r| r.timestamp).max().unwrap();
         prop_assert_eq!(batch.header().max_timestamp, latest);
 
         // Parse the batch again as a broker sends it, in two slices, and then split at an arbitrary
         // byte.
-        let rope = batch.chunks();
+        let rope = batch.to_chunks();
         prop_assert_eq!(rope.len(), batch.len());
-        let shared = batches(rope.clone(), Origin::Peer, &LIMITS).unwrap();
-        let slices = |batch: &Batch| batch.chunks().parts().map(|p| p.as_ptr()).collect::<Vec<_>>();
+        let shared = parse_batches(rope.clone(), BatchOrigin::BrokerOrDisk, &TEST_LIMITS).unwrap();
+        let slices = |batch: &RecordBatch| batch.to_chunks().parts().map(|p| p.as_ptr()).collect::<Vec<_>>();
         prop_assert_eq!(slices(&shared[0]), slices(&batch));
         let cut = cut.index(rope.len() as usize) as u64;
         let mut pieces = rope.slice(0, cut);
         pieces.extend(&rope.slice(cut, rope.len() - cut));
-        let again = batches(pieces, Origin::Peer, &LIMITS).unwrap();
+        let again = parse_batches(pieces, BatchOrigin::BrokerOrDisk, &TEST_LIMITS).unwrap();
         prop_assert_eq!(again.len(), 1);
         prop_assert_eq!(again[0].header(), batch.header());
-        prop_assert_eq!(again[0].chunks(), batch.chunks());
-        prop_assert_eq!(again[0].detached(), again[0].clone());
+        prop_assert_eq!(again[0].to_chunks(), batch.to_chunks());
+        prop_assert_eq!(again[0].deep_copy(), again[0].clone());
 
-        let read = decode(&again[0], &LIMITS).unwrap();
+        let read = decode_records(&again[0], &TEST_LIMITS).unwrap();
         let expected: Vec<_> =
             records.into_iter().zip(at..).map(|(r, offset)| Record { offset, ..r }).collect();
         prop_assert_eq!(read, expected);
@@ -73,32 +77,41 @@ proptest! {
 #[test]
 fn only_peers_may_send_several_batches_or_a_truncated_last_one() {
     let record = Record { value: Some(Bytes::from_static(b"v")), ..Record::default() };
-    let first = encode(std::slice::from_ref(&record), Codec::None, None);
-    let second = encode(&[record.clone(), record], Codec::Gzip, None);
+    let first = encode_batch(std::slice::from_ref(&record), Codec::None, None);
+    let second = encode_batch(&[record.clone(), record], Codec::Gzip, None);
     let both: Bytes = [&first[..], &second[..]].concat().into();
-    assert!(matches!(parse_one(both.clone()), Err(BatchError::InvalidRecord(_))));
-    let stamped = |bytes: &Bytes, at| parse_one(bytes.clone()).unwrap().stamped(at, 1).chunks();
+    assert!(matches!(parse_one_batch(both.clone()), Err(BatchError::InvalidRecord(_))));
+    let stamped = |bytes: &Bytes, at| {
+        parse_one_batch(bytes.clone()).unwrap().with_offset_and_epoch(at, 1).to_chunks()
+    };
     let mut rope = stamped(&first, 5);
     rope.extend(&stamped(&second, 6));
     for cut in 0..=both.len() {
         let whole = usize::from(cut >= first.len()) + usize::from(cut == both.len());
-        let found = batches(both.slice(..cut), Origin::Peer, &LIMITS).unwrap();
+        let found =
+            parse_batches(both.slice(..cut), BatchOrigin::BrokerOrDisk, &TEST_LIMITS).unwrap();
         assert_eq!(found.len(), whole, "{cut}");
-        let found = batches(rope.slice(0, cut as u64), Origin::Peer, &LIMITS).unwrap();
-        assert_eq!(found.iter().map(Batch::first).collect::<Vec<_>>(), [5, 6][..whole], "{cut}");
+        let found =
+            parse_batches(rope.slice(0, cut as u64), BatchOrigin::BrokerOrDisk, &TEST_LIMITS)
+                .unwrap();
+        assert_eq!(
+            found.iter().map(RecordBatch::first_offset).collect::<Vec<_>>(),
+            [5, 6][..whole],
+            "{cut}"
+        );
     }
     for cut in 0..first.len() {
-        assert!(parse_one(first.slice(..cut)).is_err(), "{cut}");
+        assert!(parse_one_batch(first.slice(..cut)).is_err(), "{cut}");
     }
 }
 
 #[test]
 fn invalid_batches_get_the_matching_error_code() {
-    let good = encode(&[Record::default(), Record::default()], Codec::None, Some((9, 0, 4)));
+    let good = encode_batch(&[Record::default(), Record::default()], Codec::None, Some((9, 0, 4)));
     let with = |at: usize, bytes: &[u8]| {
         let mut out = good.to_vec();
         out[at..at + bytes.len()].copy_from_slice(bytes);
-        parse_one(with_checksum(out)).map_err(BatchError::code)
+        parse_one_batch(with_checksum(out)).map_err(BatchError::code)
     };
     assert!(with(0, &[]).is_ok());
     let cases: &[(&str, usize, &[u8], i16)] = &[
@@ -125,7 +138,7 @@ fn invalid_batches_get_the_matching_error_code() {
     }
     let mut damaged = good.to_vec();
     damaged[70] ^= 1;
-    assert_eq!(parse_one(damaged.into()).err().map(BatchError::code), Some(2));
+    assert_eq!(parse_one_batch(damaged.into()).err().map(BatchError::code), Some(2));
 }
 
 #[test]
@@ -160,34 +173,43 @@ fn codecs_round_trip_and_enforce_the_size_limit() {
 }
 
 /// Builds a batch of `count` identical records, compressed with `compress`.
-fn repeated(count: i32, value: usize, compress: impl Fn(&[u8]) -> Vec<u8>, codec: Codec) -> Bytes {
-    let mut batch = Builder::new(Codec::None, 0);
+fn repeated_record_batch(
+    count: i32,
+    value: usize,
+    compress: impl Fn(&[u8]) -> Vec<u8>,
+    codec: Codec,
+) -> Bytes {
+    let mut batch = BatchBuilder::new(Codec::None, 0);
     (0..count).for_each(|_| batch.push(0, None, Some(&[&vec![b'v'; value]])));
     let plain = batch.finish(None);
     let mut out = plain[..HEADER_LEN].to_vec();
     out.extend_from_slice(&compress(&plain[HEADER_LEN..]));
-    let length = (out.len() - LENGTH_END) as i32;
-    out[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
-    out[22] = codec.bits() as u8;
+    let length = (out.len() - LENGTH_FIELD_END) as i32;
+    out[8..LENGTH_FIELD_END].copy_from_slice(&length.to_be_bytes());
+    out[22] = codec.attribute_bits() as u8;
     with_checksum(out)
 }
 
 #[test]
 fn wire_size_and_decompressed_size_have_separate_limits() {
-    let limits =
-        Limits { batch: 64 << 10, decompressed: 4 << 20, buffered: 1 << 20, request: 1 << 20 };
+    let limits = SizeLimits {
+        batch_max: 64 << 10,
+        decompressed_max: 4 << 20,
+        buffered_max: 1 << 20,
+        request_max: 1 << 20,
+    };
     let parse = |bytes: Bytes| {
-        let parse = batches(bytes, Origin::Producer, &limits);
-        parse.map(|batches| batches[0].header().count).map_err(BatchError::code)
+        let parse = parse_batches(bytes, BatchOrigin::Producer, &limits);
+        parse.map(|batches| batches[0].header().record_count).map_err(BatchError::code)
     };
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
-        let of = |count| repeated(count, 500, |bytes| codec.compress(bytes), codec);
+        let of = |count| repeated_record_batch(count, 500, |bytes| codec.compress(bytes), codec);
         // Snappy expands one byte to at most 22.
         let many = if codec == Codec::Snappy { 2000 } else { 6000 };
         assert_eq!(parse(of(many)), Ok(many), "{codec:?}");
         assert_eq!(parse(of(9000)), Err(10), "{codec:?}");
     }
-    let plain = |value| repeated(1, value, <[u8]>::to_vec, Codec::None);
+    let plain = |value| repeated_record_batch(1, value, <[u8]>::to_vec, Codec::None);
     assert_eq!(parse(plain(60 << 10)), Ok(1));
     assert_eq!(parse(plain(65 << 10)), Err(10));
 }
@@ -195,7 +217,7 @@ fn wire_size_and_decompressed_size_have_separate_limits() {
 #[test]
 fn zstd_windows_up_to_128_mib_are_accepted() {
     use std::io::Write;
-    let limits = Limits { buffered: 1 << 20, decompressed: 4 << 20, ..LIMITS };
+    let limits = SizeLimits { buffered_max: 1 << 20, decompressed_max: 4 << 20, ..TEST_LIMITS };
     let with = |log: u32, count: i32| {
         let pack = |bytes: &[u8]| {
             let mut out = ::zstd::stream::write::Encoder::new(Vec::new(), 1).unwrap();
@@ -203,10 +225,10 @@ fn zstd_windows_up_to_128_mib_are_accepted() {
             out.write_all(bytes).unwrap();
             out.finish().unwrap()
         };
-        let bytes = repeated(count, 1000, pack, Codec::Zstd);
+        let bytes = repeated_record_batch(count, 1000, pack, Codec::Zstd);
         // The frame declares this window size regardless of its content.
         assert_eq!(u32::from(bytes[HEADER_LEN + 5] >> 3) + 10, log);
-        batches(bytes, Origin::Producer, &limits).map(|_| ()).map_err(BatchError::code)
+        parse_batches(bytes, BatchOrigin::Producer, &limits).map(|_| ()).map_err(BatchError::code)
     };
     assert_eq!(with(27, 900), Ok(()));
     assert_eq!(with(28, 900), Err(2));
@@ -299,7 +321,7 @@ fn size_declared_by_a_frame_is_not_allocated() {
 proptest! {
     #[test]
     fn arbitrary_input_never_decompresses_beyond_the_limit(
-        codec in codec(),
+        codec in arb_codec(),
         head in prop::sample::select(vec![
             &b""[..], b"\x04\x22\x4d\x18\x60\x40\x82",
             b"\x28\xb5\x2f\xfd", b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01",
@@ -313,7 +335,7 @@ proptest! {
             prop_assert!(out.len() <= cap);
             prop_assert!(out.into_owned().capacity() <= cap.max(64));
         }
-        let _ = batches(bytes.clone(), Origin::Peer, &LIMITS);
-        let _ = batches(bytes, Origin::Producer, &LIMITS);
+        let _ = parse_batches(bytes.clone(), BatchOrigin::BrokerOrDisk, &TEST_LIMITS);
+        let _ = parse_batches(bytes, BatchOrigin::Producer, &TEST_LIMITS);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::BatchError;
 
 /// Receives chunks of decompressed output. Returning an error aborts decompression.
-pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), BatchError>;
+pub(super) type ChunkSink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), BatchError>;
 
 /// Allows only one decompression with a large buffer at a time, to bound memory use. The lock holds
 /// no data, so it passes no information between threads. A thread that blocks on it would otherwise

@@ -8,19 +8,19 @@
 
 use std::ops::Range;
 
-use super::{Batch, BatchError, Limits};
+use super::{BatchError, RecordBatch, SizeLimits};
 
 /// The record field that the parser expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Field {
+enum RecordField {
     Length,
-    Time,
-    Offset,
-    Key,
-    Value,
-    Headers,
-    HeaderKey,
-    HeaderValue,
+    TimestampDelta,
+    OffsetDelta,
+    KeyLength,
+    ValueLength,
+    HeaderCount,
+    HeaderKeyLength,
+    HeaderValueLength,
 }
 
 /// The offset, timestamp and field positions of a parsed record.
@@ -32,60 +32,60 @@ pub(super) struct ParsedRecord {
     pub(super) offset_delta: i64,
     pub(super) timestamp_delta: i64,
     /// The byte ranges of the key and value in the decompressed payload, or `None` if null.
-    pub(super) key: Option<Range<usize>>,
-    pub(super) value: Option<Range<usize>>,
+    pub(super) key_range: Option<Range<usize>>,
+    pub(super) value_range: Option<Range<usize>>,
 }
 
 /// The state of the streaming record parser.
 struct RecordParser<F> {
-    count: i32,
+    declared_count: i32,
     /// Whether offsets may have gaps, as in a compacted topic.
-    allows_gaps: bool,
+    allows_offset_gaps: bool,
     /// The record being parsed, or the next one.
-    record: ParsedRecord,
+    current_record: ParsedRecord,
     /// The number of bytes consumed so far.
-    consumed: usize,
-    next: Field,
-    /// The bytes that remain in the current record, not counting `skip`.
-    remaining: usize,
+    consumed_bytes: usize,
+    next_field: RecordField,
+    /// The bytes that remain in the current record, not counting `bytes_to_skip`.
+    record_bytes_left: usize,
     /// The bytes to skip before the next field.
-    skip: usize,
+    bytes_to_skip: usize,
     /// The varint being parsed: its value so far and the number of bits read.
-    varint: (u64, u32),
-    headers: i64,
+    partial_varint: (u64, u32),
+    headers_left: i64,
     /// Called for each parsed record.
     on_record: F,
 }
 
-const MALFORMED: BatchError = BatchError::InvalidRecord("a record is malformed");
+const MALFORMED_RECORD: BatchError = BatchError::InvalidRecord("a record is malformed");
 const TOO_MANY_RECORDS: BatchError =
     BatchError::InvalidRecord("a batch has more records than its header declares");
 const TOO_FEW_RECORDS: BatchError =
     BatchError::InvalidRecord("a batch has fewer records than its header declares");
 
 /// Decompresses and validates the records of a batch, calling `on_record` for each.
-pub(super) fn walk(
-    batch: &Batch,
-    limits: &Limits,
+pub(super) fn walk_records(
+    batch: &RecordBatch,
+    limits: &SizeLimits,
     on_record: impl FnMut(&ParsedRecord),
 ) -> Result<(), BatchError> {
-    let mut walk = RecordParser::new(batch.header().count, on_record);
+    let mut walk = RecordParser::new(batch.header().record_count, on_record);
     let codec = batch.header().codec()?;
-    let max_len = limits.decompressed;
-    let max_buffered = limits.buffered;
-    codec.decompress_chunks(&batch.payload(), max_len, max_buffered, &mut |chunk| {
+    let max_len = limits.decompressed_max;
+    let max_buffered = limits.buffered_max;
+    codec.decompress_chunks(&batch.records_bytes(), max_len, max_buffered, &mut |chunk| {
         walk.feed(chunk)
     })?;
     walk.finish()
 }
 
 /// Parses `count` uncompressed records. Gaps in their offsets are allowed.
-pub(super) fn read(
+pub(super) fn walk_uncompressed(
     bytes: &[u8],
     count: i32,
     on_record: impl FnMut(&ParsedRecord),
 ) -> Result<(), BatchError> {
-    let mut walk = RecordParser { allows_gaps: true, ..RecordParser::new(count, on_record) };
+    let mut walk = RecordParser { allows_offset_gaps: true, ..RecordParser::new(count, on_record) };
     walk.feed(bytes)?;
     walk.finish()
 }
@@ -93,7 +93,11 @@ pub(super) fn read(
 /// Returns the timestamp and offset of the first record at or after `ms` (since the Unix epoch).
 /// Falls back to the header's maximum timestamp and base offset if the records are unreadable or
 /// none matches.
-pub(crate) fn first_since(batch: &Batch, limits: &Limits, ms: i64) -> (i64, i64) {
+pub(crate) fn find_record_by_timestamp(
+    batch: &RecordBatch,
+    limits: &SizeLimits,
+    ms: i64,
+) -> (i64, i64) {
     let header = batch.header();
     let mut found = None;
     let visit = |record: &ParsedRecord| {
@@ -102,7 +106,7 @@ pub(crate) fn first_since(batch: &Batch, limits: &Limits, ms: i64) -> (i64, i64)
             found = Some((time, header.base_offset.wrapping_add(record.offset_delta)));
         }
     };
-    let _ = walk(batch, limits, visit);
+    let _ = walk_records(batch, limits, visit);
     found.unwrap_or((header.max_timestamp, header.base_offset))
 }
 
@@ -122,48 +126,52 @@ fn read_short_varint(bytes: &[u8], at: &mut usize) -> Option<i64> {
 }
 
 impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
-    fn new(count: i32, on_record: F) -> RecordParser<F> {
-        let next = Field::Length;
-        let varint = (0, 0);
-        let record = ParsedRecord::default();
-        let allows_gaps = false;
-        let consumed = 0;
-        let remaining = 0;
-        let skip = 0;
-        let headers = 0;
+    fn new(declared_count: i32, on_record: F) -> RecordParser<F> {
+        let next_field = RecordField::Length;
+        let partial_varint = (0, 0);
+        let current_record = ParsedRecord::default();
+        let allows_offset_gaps = false;
+        let consumed_bytes = 0;
+        let record_bytes_left = 0;
+        let bytes_to_skip = 0;
+        let headers_left = 0;
         RecordParser {
-            count,
-            allows_gaps,
-            record,
-            consumed,
-            next,
-            remaining,
-            skip,
-            varint,
-            headers,
+            declared_count,
+            allows_offset_gaps,
+            current_record,
+            consumed_bytes,
+            next_field,
+            record_bytes_left,
+            bytes_to_skip,
+            partial_varint,
+            headers_left,
             on_record,
         }
     }
 
     /// Checks that the input ended after the declared number of records.
     fn finish(&self) -> Result<(), BatchError> {
-        let between = self.next == Field::Length && self.varint.1 == 0;
-        if between && self.record.index == self.count { Ok(()) } else { Err(TOO_FEW_RECORDS) }
+        let between = self.next_field == RecordField::Length && self.partial_varint.1 == 0;
+        if between && self.current_record.index == self.declared_count {
+            Ok(())
+        } else {
+            Err(TOO_FEW_RECORDS)
+        }
     }
 
     /// Parses the next chunk of record data.
     fn feed(&mut self, chunk: &[u8]) -> Result<(), BatchError> {
         let mut rest = chunk;
         while !rest.is_empty() {
-            if self.skip > 0 {
-                let skipped = self.skip.min(rest.len());
-                (self.skip, rest) = (self.skip - skipped, &rest[skipped..]);
-                self.consumed += skipped;
+            if self.bytes_to_skip > 0 {
+                let skipped = self.bytes_to_skip.min(rest.len());
+                (self.bytes_to_skip, rest) = (self.bytes_to_skip - skipped, &rest[skipped..]);
+                self.consumed_bytes += skipped;
                 self.finish_record_if_complete()?;
                 continue;
             }
-            if self.next == Field::Length
-                && self.varint.1 == 0
+            if self.next_field == RecordField::Length
+                && self.partial_varint.1 == 0
                 && let Some(length) = self.try_parse_record(rest)
             {
                 rest = &rest[length..];
@@ -171,22 +179,23 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
             }
             let byte = rest[0];
             rest = &rest[1..];
-            self.consumed += 1;
-            if self.next != Field::Length {
-                self.remaining = self.remaining.checked_sub(1).ok_or(MALFORMED)?;
+            self.consumed_bytes += 1;
+            if self.next_field != RecordField::Length {
+                self.record_bytes_left =
+                    self.record_bytes_left.checked_sub(1).ok_or(MALFORMED_RECORD)?;
             }
-            let (bits, shift) = self.varint;
+            let (bits, shift) = self.partial_varint;
             let more = u64::from(byte & 0x7f);
             // A varint has at most five bytes for 32 bits and ten for 64. The last byte must not
             // overflow.
             let (last_shift, max_last_byte) =
-                if self.next == Field::Time { (63, 1) } else { (28, 15) };
+                if self.next_field == RecordField::TimestampDelta { (63, 1) } else { (28, 15) };
             if shift > last_shift || (shift == last_shift && more > max_last_byte) {
-                return Err(MALFORMED);
+                return Err(MALFORMED_RECORD);
             }
-            self.varint = (bits | more << shift, shift + 7);
+            self.partial_varint = (bits | more << shift, shift + 7);
             if byte < 0x80 {
-                let raw = std::mem::take(&mut self.varint).0;
+                let raw = std::mem::take(&mut self.partial_varint).0;
                 self.on_varint((raw >> 1) as i64 ^ -((raw & 1) as i64))?;
                 self.finish_record_if_complete()?;
             }
@@ -199,7 +208,7 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
     fn try_parse_record(&mut self, bytes: &[u8]) -> Option<usize> {
         let mut at = 0;
         let length = usize::try_from(read_short_varint(bytes, &mut at)?).ok()?;
-        let begin = self.consumed;
+        let begin = self.consumed_bytes;
         let end = at + length;
         let bytes = bytes.get(..end)?;
         // Skip the attributes byte, which Kafka does not use yet.
@@ -212,104 +221,113 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
             at += usize::try_from(length.max(0)).ok()?;
             (length >= -1).then(|| (length >= 0).then(|| begin + from..begin + at))
         };
-        let key = field()?;
-        let value = field()?;
+        let key_range = field()?;
+        let value_range = field()?;
         let is_usual = read_short_varint(bytes, &mut at)? == 0 && at == end;
-        let is_next = self.record.index < self.count
-            && (self.allows_gaps || offset == i64::from(self.record.index));
+        let is_next = self.current_record.index < self.declared_count
+            && (self.allows_offset_gaps || offset == i64::from(self.current_record.index));
         if !is_usual || !is_next {
             return None;
         }
-        self.record = ParsedRecord {
-            index: self.record.index,
+        self.current_record = ParsedRecord {
+            index: self.current_record.index,
             offset_delta: offset,
             timestamp_delta: time,
-            key,
-            value,
+            key_range,
+            value_range,
         };
-        (self.on_record)(&self.record);
-        self.record.index += 1;
-        self.consumed += end;
+        (self.on_record)(&self.current_record);
+        self.current_record.index += 1;
+        self.consumed_bytes += end;
         Some(end)
     }
 
     /// Handles a complete varint as the value of the expected field.
     fn on_varint(&mut self, number: i64) -> Result<(), BatchError> {
-        self.next = match self.next {
-            Field::Length if self.record.index == self.count => return Err(TOO_MANY_RECORDS),
-            Field::Length => {
-                self.remaining = usize::try_from(number).map_err(|_| MALFORMED)?;
+        self.next_field = match self.next_field {
+            RecordField::Length if self.current_record.index == self.declared_count => {
+                return Err(TOO_MANY_RECORDS);
+            }
+            RecordField::Length => {
+                self.record_bytes_left = usize::try_from(number).map_err(|_| MALFORMED_RECORD)?;
                 // Skip the attributes byte, which Kafka does not use yet.
                 self.skip_bytes(1)?;
-                Field::Time
+                RecordField::TimestampDelta
             }
-            Field::Time => {
-                self.record.timestamp_delta = number;
-                Field::Offset
+            RecordField::TimestampDelta => {
+                self.current_record.timestamp_delta = number;
+                RecordField::OffsetDelta
             }
-            Field::Offset if number != i64::from(self.record.index) && !self.allows_gaps => {
+            RecordField::OffsetDelta
+                if number != i64::from(self.current_record.index) && !self.allows_offset_gaps =>
+            {
                 return Err(BatchError::InvalidRecord("a batch's offsets are not consecutive"));
             }
-            Field::Offset => {
-                self.record.offset_delta = number;
-                Field::Key
+            RecordField::OffsetDelta => {
+                self.current_record.offset_delta = number;
+                RecordField::KeyLength
             }
-            Field::Key => {
-                self.record.key = self.field(number)?;
-                Field::Value
+            RecordField::KeyLength => {
+                self.current_record.key_range = self.skip_field(number)?;
+                RecordField::ValueLength
             }
-            Field::Value => {
-                self.record.value = self.field(number)?;
-                Field::Headers
+            RecordField::ValueLength => {
+                self.current_record.value_range = self.skip_field(number)?;
+                RecordField::HeaderCount
             }
-            Field::Headers => {
-                self.headers = number;
+            RecordField::HeaderCount => {
+                self.headers_left = number;
                 // A record header takes at least two bytes.
-                if number < 0 || number as usize > self.remaining / 2 {
-                    return Err(MALFORMED);
+                if number < 0 || number as usize > self.record_bytes_left / 2 {
+                    return Err(MALFORMED_RECORD);
                 }
-                Field::HeaderKey
+                RecordField::HeaderKeyLength
             }
-            Field::HeaderKey if number < 0 => return Err(MALFORMED),
-            Field::HeaderKey => {
-                self.field(number)?;
-                Field::HeaderValue
+            RecordField::HeaderKeyLength if number < 0 => return Err(MALFORMED_RECORD),
+            RecordField::HeaderKeyLength => {
+                self.skip_field(number)?;
+                RecordField::HeaderValueLength
             }
-            Field::HeaderValue => {
-                self.field(number)?;
-                self.headers -= 1;
-                Field::HeaderKey
+            RecordField::HeaderValueLength => {
+                self.skip_field(number)?;
+                self.headers_left -= 1;
+                RecordField::HeaderKeyLength
             }
         };
         Ok(())
     }
 
     /// Skips a field of `length` bytes and returns its range. A length of -1 means null.
-    fn field(&mut self, length: i64) -> Result<Option<Range<usize>>, BatchError> {
+    fn skip_field(&mut self, length: i64) -> Result<Option<Range<usize>>, BatchError> {
         if length == -1 {
             return Ok(None);
         }
-        let length = usize::try_from(length).map_err(|_| MALFORMED)?;
+        let length = usize::try_from(length).map_err(|_| MALFORMED_RECORD)?;
         self.skip_bytes(length)?;
-        Ok(Some(self.consumed..self.consumed + length))
+        Ok(Some(self.consumed_bytes..self.consumed_bytes + length))
     }
 
     fn skip_bytes(&mut self, bytes: usize) -> Result<(), BatchError> {
-        self.remaining = self.remaining.checked_sub(bytes).ok_or(MALFORMED)?;
-        self.skip = bytes;
+        self.record_bytes_left =
+            self.record_bytes_left.checked_sub(bytes).ok_or(MALFORMED_RECORD)?;
+        self.bytes_to_skip = bytes;
         Ok(())
     }
 
     /// Finishes the current record if its last header has been consumed.
     fn finish_record_if_complete(&mut self) -> Result<(), BatchError> {
-        if self.next != Field::HeaderKey || self.headers > 0 || self.skip > 0 {
+        if self.next_field != RecordField::HeaderKeyLength
+            || self.headers_left > 0
+            || self.bytes_to_skip > 0
+        {
             return Ok(());
         }
-        if self.remaining > 0 {
-            return Err(MALFORMED);
+        if self.record_bytes_left > 0 {
+            return Err(MALFORMED_RECORD);
         }
-        (self.on_record)(&self.record);
-        (self.record.index, self.next) = (self.record.index + 1, Field::Length);
+        (self.on_record)(&self.current_record);
+        (self.current_record.index, self.next_field) =
+            (self.current_record.index + 1, RecordField::Length);
         Ok(())
     }
 }
@@ -318,7 +336,7 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::{Codec, Record, encode};
+    use super::super::{Codec, Record, encode_batch};
     use super::*;
 
     /// Parses records from `chunks` and returns the index and timestamp delta of each.
@@ -347,7 +365,7 @@ mod tests {
                     ..Record::default()
                 })
                 .collect();
-            let mut bytes = encode(&made, Codec::None, None)[super::super::HEADER_LEN..].to_vec();
+            let mut bytes = encode_batch(&made, Codec::None, None)[super::super::HEADER_LEN..].to_vec();
             let count = made.len() as i32;
             let times: Vec<_> = (0..).zip(records.iter().map(|r| r.0 - records[0].0)).collect();
             prop_assert_eq!(parse_chunks(count, &[&bytes]), Ok(times));
@@ -371,10 +389,10 @@ mod tests {
         };
         let all_ones = [0xff; 9];
         assert_eq!(with(&[&all_ones[..], &[1]].concat(), &[0]), Ok(vec![(0, i64::MIN)]));
-        assert_eq!(with(&[&all_ones[..], &[2]].concat(), &[0]), Err(MALFORMED));
-        assert_eq!(with(&[&[0x80; 10][..], &[0]].concat(), &[0]), Err(MALFORMED));
+        assert_eq!(with(&[&all_ones[..], &[2]].concat(), &[0]), Err(MALFORMED_RECORD));
+        assert_eq!(with(&[&[0x80; 10][..], &[0]].concat(), &[0]), Err(MALFORMED_RECORD));
         assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0]), Ok(vec![(0, 0)]));
-        assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0x80, 0]), Err(MALFORMED));
-        assert_eq!(with(&[0], &[0xff, 0xff, 0xff, 0xff, 0x1f]), Err(MALFORMED));
+        assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0x80, 0]), Err(MALFORMED_RECORD));
+        assert_eq!(with(&[0], &[0xff, 0xff, 0xff, 0xff, 0x1f]), Err(MALFORMED_RECORD));
     }
 }

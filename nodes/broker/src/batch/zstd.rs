@@ -15,40 +15,41 @@ use std::io::Read;
 use ::zstd::stream::read::Decoder;
 
 use super::BatchError;
-use super::unpack::{Sink, lock_large_buffer};
+use super::unpack::{ChunkSink, lock_large_buffer};
 
 const MAGIC: u32 = 0xfd2f_b528;
 const WINDOW_LOG_MAX: u8 = 27;
 /// The maximum decompressed size of a block.
-const BLOCK_MAX: usize = 128 << 10;
+const BLOCK_LEN_MAX: usize = 128 << 10;
 /// The library's own default level.
-const LEVEL: i32 = 3;
-const MALFORMED: BatchError = BatchError::Corrupt("a batch has an invalid zstd frame");
+const COMPRESSION_LEVEL: i32 = 3;
+const MALFORMED_FRAME: BatchError = BatchError::Corrupt("a batch has an invalid zstd frame");
 
 pub(super) fn compress(bytes: &[u8]) -> Vec<u8> {
-    ::zstd::bulk::compress(bytes, LEVEL).expect("the buffer fits the worst-case compressed size")
+    ::zstd::bulk::compress(bytes, COMPRESSION_LEVEL)
+        .expect("the buffer fits the worst-case compressed size")
 }
 
 pub(super) fn decompress(
     bytes: &[u8],
     cap: usize,
     max_buffered: usize,
-    sink: Sink<'_>,
+    sink: ChunkSink<'_>,
 ) -> Result<(), BatchError> {
-    let bound = size_bounds(bytes)?;
-    if bound.declared > cap {
+    let bound = scan_size_bounds(bytes)?;
+    if bound.declared_output > cap {
         return Err(BatchError::TooLarge);
     }
-    match ::zstd::bulk::decompress(bytes, bound.max.min(max_buffered)) {
+    match ::zstd::bulk::decompress(bytes, bound.output_max.min(max_buffered)) {
         Ok(out) => return sink(&out),
-        Err(_) if bound.max <= max_buffered => return Err(MALFORMED),
+        Err(_) if bound.output_max <= max_buffered => return Err(MALFORMED_FRAME),
         Err(_) => {}
     }
-    let _guard = (bound.window > max_buffered).then(lock_large_buffer);
-    let mut decoder = Decoder::with_buffer(bytes).map_err(|_| MALFORMED)?;
-    let mut chunk = vec![0; BLOCK_MAX];
+    let _guard = (bound.window_max > max_buffered).then(lock_large_buffer);
+    let mut decoder = Decoder::with_buffer(bytes).map_err(|_| MALFORMED_FRAME)?;
+    let mut chunk = vec![0; BLOCK_LEN_MAX];
     loop {
-        match decoder.read(&mut chunk).map_err(|_| MALFORMED)? {
+        match decoder.read(&mut chunk).map_err(|_| MALFORMED_FRAME)? {
             0 => return Ok(()),
             n => sink(&chunk[..n])?,
         }
@@ -58,27 +59,28 @@ pub(super) fn decompress(
 /// Sizes from the frame and block headers: the declared output size, an upper bound on the output
 /// size, and the largest window.
 #[derive(Default)]
-struct SizeBounds {
-    declared: usize,
-    max: usize,
-    window: usize,
+struct FrameSizeBounds {
+    declared_output: usize,
+    output_max: usize,
+    window_max: usize,
 }
 
-fn size_bounds(bytes: &[u8]) -> Result<SizeBounds, BatchError> {
+fn scan_size_bounds(bytes: &[u8]) -> Result<FrameSizeBounds, BatchError> {
     let mut rest = bytes;
-    let mut bound = SizeBounds::default();
+    let mut bound = FrameSizeBounds::default();
     loop {
-        let (window, declared, checksum) = frame_header(&mut rest)?;
+        let (window, declared, checksum) = parse_frame_header(&mut rest)?;
         let max_len = skip_blocks(&mut rest)?;
         if checksum {
-            take::<4>(&mut rest)?;
+            take_array::<4>(&mut rest)?;
         }
-        bound.window = bound.window.max(window);
+        bound.window_max = bound.window_max.max(window);
         if let Some(declared) = declared {
-            bound.declared = bound.declared.saturating_add(declared);
+            bound.declared_output = bound.declared_output.saturating_add(declared);
         }
-        bound.max =
-            bound.max.saturating_add(declared.map_or(max_len, |declared| declared.min(max_len)));
+        bound.output_max = bound
+            .output_max
+            .saturating_add(declared.map_or(max_len, |declared| declared.min(max_len)));
         if rest.is_empty() {
             return Ok(bound);
         }
@@ -87,19 +89,19 @@ fn size_bounds(bytes: &[u8]) -> Result<SizeBounds, BatchError> {
 
 /// Parses a frame header. Returns the window size, the declared content size, and whether a
 /// checksum follows the blocks.
-fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchError> {
-    if u32::from_le_bytes(take(rest)?) != MAGIC {
-        return Err(MALFORMED);
+fn parse_frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchError> {
+    if u32::from_le_bytes(take_array(rest)?) != MAGIC {
+        return Err(MALFORMED_FRAME);
     }
-    let [descriptor] = take::<1>(rest)?;
+    let [descriptor] = take_array::<1>(rest)?;
     let single = descriptor & 0x20 != 0;
     let dictionary = descriptor & 0x03 != 0;
     if dictionary || descriptor & 0x08 != 0 {
-        return Err(MALFORMED);
+        return Err(MALFORMED_FRAME);
     }
     let mut window = None;
     if !single {
-        let [byte] = take::<1>(rest)?;
+        let [byte] = take_array::<1>(rest)?;
         let log = 10 + (byte >> 3);
         let eighths = usize::from(byte & 7);
         if log > WINDOW_LOG_MAX || log == WINDOW_LOG_MAX && eighths > 0 {
@@ -108,11 +110,11 @@ fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchE
         window = Some((1 << log) + (1 << log) / 8 * eighths);
     }
     let declared = match descriptor >> 6 {
-        0 if single => Some(u64::from(take::<1>(rest)?[0])),
+        0 if single => Some(u64::from(take_array::<1>(rest)?[0])),
         0 => None,
-        1 => Some(u64::from(u16::from_le_bytes(take(rest)?)) + 256),
-        2 => Some(u64::from(u32::from_le_bytes(take(rest)?))),
-        _ => Some(u64::from_le_bytes(take(rest)?)),
+        1 => Some(u64::from(u16::from_le_bytes(take_array(rest)?)) + 256),
+        2 => Some(u64::from(u32::from_le_bytes(take_array(rest)?))),
+        _ => Some(u64::from_le_bytes(take_array(rest)?)),
     };
     let declared = declared.map(|size| usize::try_from(size).unwrap_or(usize::MAX));
     // If the frame declares no window, the window is as large as its content.
@@ -124,17 +126,17 @@ fn frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchE
 fn skip_blocks(rest: &mut &[u8]) -> Result<usize, BatchError> {
     let mut max_len = 0usize;
     loop {
-        let [a, b, c] = take::<3>(rest)?;
+        let [a, b, c] = take_array::<3>(rest)?;
         let head = u32::from_le_bytes([a, b, c, 0]);
         let size = (head >> 3) as usize;
         let (length, block_output) = match head >> 1 & 3 {
             0 => (size, size),
             1 => (1, size),
-            2 => (size, BLOCK_MAX),
-            _ => return Err(MALFORMED),
+            2 => (size, BLOCK_LEN_MAX),
+            _ => return Err(MALFORMED_FRAME),
         };
-        if size > BLOCK_MAX || length > rest.len() {
-            return Err(MALFORMED);
+        if size > BLOCK_LEN_MAX || length > rest.len() {
+            return Err(MALFORMED_FRAME);
         }
         *rest = &rest[length..];
         max_len = max_len.saturating_add(block_output);
@@ -144,8 +146,8 @@ fn skip_blocks(rest: &mut &[u8]) -> Result<usize, BatchError> {
     }
 }
 
-fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], BatchError> {
-    let (taken, tail) = rest.split_first_chunk::<N>().ok_or(MALFORMED)?;
+fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], BatchError> {
+    let (taken, tail) = rest.split_first_chunk::<N>().ok_or(MALFORMED_FRAME)?;
     *rest = tail;
     Ok(*taken)
 }

@@ -17,18 +17,18 @@ use crate::PartitionId;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Subscription {
     /// The member id.
-    pub(super) id: Arc<str>,
+    pub(super) member_id: Arc<str>,
     /// The subscribed topics.
     pub(super) topics: Vec<Arc<str>>,
     /// The partitions that the member currently owns.
-    pub(super) owned: Vec<PartitionId>,
+    pub(super) owned_partitions: Vec<PartitionId>,
 }
 
 /// The assigned partitions, by member id.
 pub(super) type Assignments = BTreeMap<Arc<str>, Vec<PartitionId>>;
 
 /// Distributes `partitions` among the members.
-pub(super) fn assign(
+pub(super) fn assign_partitions(
     subscriptions: &[Subscription],
     partitions: &BTreeSet<PartitionId>,
     cooperative: bool,
@@ -39,7 +39,8 @@ pub(super) fn assign(
     }
     let mut owners: BTreeMap<&PartitionId, Vec<usize>> = BTreeMap::new();
     for (member, subscription) in subscriptions.iter().enumerate() {
-        for place in subscription.owned.iter().filter(|place| partitions.contains(place)) {
+        for place in subscription.owned_partitions.iter().filter(|place| partitions.contains(place))
+        {
             owners.entry(place).or_default().push(member);
         }
     }
@@ -54,7 +55,7 @@ pub(super) fn assign(
     let mut remainder = partitions.len() % subscriptions.len();
     let mut order: Vec<usize> = (0..subscriptions.len()).collect();
     order.sort_by_key(|member| {
-        (std::cmp::Reverse(sole_owned[*member].len()), &subscriptions[*member].id)
+        (std::cmp::Reverse(sole_owned[*member].len()), &subscriptions[*member].member_id)
     });
     let mut kept = BTreeSet::new();
     for member in order {
@@ -70,7 +71,7 @@ pub(super) fn assign(
         let is_subscribed = |member: &usize| subscriptions[*member].topics.contains(&place.topic);
         let to = (0..subscriptions.len())
             .filter(is_subscribed)
-            .min_by_key(|member| (sizes[*member], &subscriptions[*member].id));
+            .min_by_key(|member| (sizes[*member], &subscriptions[*member].member_id));
         let Some(to) = to else { continue };
         sizes[to] += 1;
         let owned_by_other =
@@ -80,7 +81,11 @@ pub(super) fn assign(
         }
     }
     assignments.iter_mut().for_each(|assignment| assignment.sort_unstable());
-    subscriptions.iter().map(|subscription| subscription.id.clone()).zip(assignments).collect()
+    subscriptions
+        .iter()
+        .map(|subscription| subscription.member_id.clone())
+        .zip(assignments)
+        .collect()
 }
 
 #[cfg(test)]
@@ -88,8 +93,12 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn subscription(id: usize, owned: Vec<PartitionId>) -> Subscription {
-        Subscription { id: format!("m{id}").into(), topics: vec!["t".into()], owned }
+    fn subscription(id: usize, owned_partitions: Vec<PartitionId>) -> Subscription {
+        Subscription {
+            member_id: format!("m{id}").into(),
+            topics: vec!["t".into()],
+            owned_partitions,
+        }
     }
 
     proptest! {
@@ -104,23 +113,23 @@ mod tests {
             };
             let mut subscriptions: Vec<Subscription> = (0..members).map(|at| subscription(at, owns(at))).collect();
             for round in 0..2 {
-                let assignments = assign(&subscriptions, &places, cooperative);
+                let assignments = assign_partitions(&subscriptions, &places, cooperative);
                 let all: Vec<&PartitionId> = assignments.values().flatten().collect();
                 prop_assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "one owner");
                 for wish in &mut subscriptions {
-                    let assignment = assignments[&wish.id].clone();
-                    for other in places.iter().filter(|p| assignment.contains(p) && !wish.owned.contains(p)) {
+                    let assignment = assignments[&wish.member_id].clone();
+                    for other in places.iter().filter(|p| assignment.contains(p) && !wish.owned_partitions.contains(p)) {
                         let was_read = owners[other.partition as usize] < members;
                         prop_assert!(!cooperative || round > 0 || !was_read, "{other} is still owned by another member");
                     }
-                    wish.owned = assignment;
+                    wish.owned_partitions = assignment;
                 }
             }
-            let sizes: Vec<usize> = subscriptions.iter().map(|wish| wish.owned.len()).collect();
+            let sizes: Vec<usize> = subscriptions.iter().map(|wish| wish.owned_partitions.len()).collect();
             prop_assert_eq!(sizes.iter().sum::<usize>(), places.len());
             prop_assert!(sizes.iter().max().unwrap() - sizes.iter().min().unwrap() <= 1, "{:?}", sizes);
-            let again = assign(&subscriptions, &places, cooperative);
-            prop_assert!(subscriptions.iter().all(|wish| again[&wish.id] == wish.owned), "a balanced assignment must not change");
+            let again = assign_partitions(&subscriptions, &places, cooperative);
+            prop_assert!(subscriptions.iter().all(|wish| again[&wish.member_id] == wish.owned_partitions), "a balanced assignment must not change");
         }
     }
 }

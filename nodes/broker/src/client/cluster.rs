@@ -18,53 +18,53 @@ use tokio::sync::Notify;
 
 use super::{codes, groups, requests};
 use crate::PartitionId;
-use crate::channel::Channel;
+use crate::channel::BrokerChannel;
 
 /// Timeouts for connecting and for a metadata response.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The mean backoff between requests. Each backoff is sampled between 0.5 and 1.5 times this value.
-const BACKOFF: Duration = Duration::from_millis(100);
+const MEAN_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A client's cache of cluster metadata. Clones share it, and refreshing stops when the last one is
 /// dropped.
 #[derive(Clone)]
-pub struct Cluster(Arc<Refresher>);
+pub struct Cluster(Arc<RefreshTaskGuard>);
 
-struct Refresher {
+struct RefreshTaskGuard {
     _task: CancelOnDrop,
-    shared: Arc<Shared>,
+    shared: Arc<ClusterShared>,
 }
 
-impl std::ops::Deref for Refresher {
-    type Target = Shared;
-    fn deref(&self) -> &Shared {
+impl std::ops::Deref for RefreshTaskGuard {
+    type Target = ClusterShared;
+    fn deref(&self) -> &ClusterShared {
         &self.shared
     }
 }
 
-struct Shared {
+struct ClusterShared {
     host: Host,
     thread: Thread,
     /// The bootstrap brokers.
-    bootstrap: Vec<Addr>,
-    state: Mutex<State>,
+    bootstrap_addrs: Vec<Addr>,
+    state: Mutex<MetadataCache>,
     /// Wakes the refresh task.
-    stale: Notify,
+    refresh_wakeup: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct MetadataCache {
     /// The topics to request metadata for.
-    topics: BTreeSet<Arc<str>>,
+    tracked_topics: BTreeSet<Arc<str>>,
     brokers: BTreeMap<i32, Addr>,
     /// Leader ids, by topic and partition.
     leaders: BTreeMap<Arc<str>, Vec<Option<i32>>>,
     /// Notified after every refresh attempt.
-    listeners: Vec<Arc<Notify>>,
+    refresh_listeners: Vec<Arc<Notify>>,
     /// Whether the cached metadata may be stale.
     needs_refresh: bool,
-    channels: BTreeMap<Addr, Channel>,
+    channels: BTreeMap<Addr, BrokerChannel>,
     /// A request counter, used to pick brokers round-robin.
     request_count: usize,
 }
@@ -77,15 +77,22 @@ impl Cluster {
     /// # Panics
     /// If there are no members.
     pub fn new(host: &Host, thread: &Thread, members: &Members, turn: u64) -> Cluster {
-        let bootstrap: Vec<Addr> = members.all.iter().map(|m| m.client_addr.clone()).collect();
-        assert!(!bootstrap.is_empty(), "a client needs at least one bootstrap broker");
-        let request_count = (turn % bootstrap.len() as u64) as usize;
-        let state = Mutex::new(State { request_count, ..State::default() });
+        let bootstrap_addrs: Vec<Addr> =
+            members.all.iter().map(|m| m.client_addr.clone()).collect();
+        assert!(!bootstrap_addrs.is_empty(), "a client needs at least one bootstrap broker");
+        let request_count = (turn % bootstrap_addrs.len() as u64) as usize;
+        let state = Mutex::new(MetadataCache { request_count, ..MetadataCache::default() });
         let host = host.clone();
         let thread = thread.clone();
-        let shared = Arc::new(Shared { host, thread, bootstrap, state, stale: Notify::new() });
+        let shared = Arc::new(ClusterShared {
+            host,
+            thread,
+            bootstrap_addrs,
+            state,
+            refresh_wakeup: Notify::new(),
+        });
         let task = shared.thread.spawn("cluster", shared.clone().refresh_loop());
-        Cluster(Arc::new(Refresher { _task: CancelOnDrop(vec![task]), shared }))
+        Cluster(Arc::new(RefreshTaskGuard { _task: CancelOnDrop(vec![task]), shared }))
     }
 
     /// Returns the cached leader of a partition.
@@ -101,7 +108,7 @@ impl Cluster {
     }
 
     /// Starts tracking a topic, waits for its metadata and returns its partition count.
-    pub async fn topic(&self, topic: &str) -> u32 {
+    pub async fn wait_for_topic(&self, topic: &str) -> u32 {
         let refreshed = Arc::new(Notify::new());
         self.add_listener(&refreshed);
         self.track_topic(&topic.into());
@@ -115,9 +122,15 @@ impl Cluster {
         partitions
     }
 
+    /// The released name of [`Self::wait_for_topic`].
+    #[doc(hidden)]
+    pub async fn topic(&self, topic: &str) -> u32 {
+        self.wait_for_topic(topic).await
+    }
+
     /// Creates a topic unless it exists. The error is Kafka's error code, or 0 if no broker
     /// responded in time. After an error the topic may or may not exist.
-    pub async fn create(
+    pub async fn create_topic(
         &self,
         topic: &str,
         partitions: u32,
@@ -132,12 +145,12 @@ impl Cluster {
             if left.is_zero() {
                 return Err(last_code);
             }
-            let request = self
-                .0
-                .call_next_broker(left, |c| requests::create(c, topic, partitions, replicas, left));
+            let request = self.0.call_next_broker(left, |c| {
+                requests::create_topic(c, topic, partitions, replicas, left)
+            });
             match request.await {
-                Ok(0 | codes::TOPIC_EXISTS) => return Ok(()),
-                Ok(code) if codes::retriable(code) => last_code = code,
+                Ok(0 | codes::TOPIC_ALREADY_EXISTS) => return Ok(()),
+                Ok(code) if codes::is_retriable(code) => last_code = code,
                 // NOT_CONTROLLER: the controller has moved.
                 Ok(code @ 41) => last_code = code,
                 Ok(code) => return Err(code),
@@ -147,16 +160,32 @@ impl Cluster {
         }
     }
 
-    /// Requests a producer id and epoch. Errors are as for `create`.
+    /// The released name of [`Self::create_topic`].
+    #[doc(hidden)]
+    pub async fn create(
+        &self,
+        topic: &str,
+        partitions: u32,
+        replicas: i16,
+        within: Duration,
+    ) -> Result<(), i16> {
+        self.create_topic(topic, partitions, replicas, within).await
+    }
+
+    /// Requests a producer id and epoch. Errors are as for `create_topic`.
     pub async fn producer_id(&self, within: Duration) -> Result<(i64, i16), i16> {
-        match self.0.call_next_broker(within.min(RESPONSE_TIMEOUT), requests::producer_id).await {
+        match self
+            .0
+            .call_next_broker(within.min(RESPONSE_TIMEOUT), requests::init_producer_id)
+            .await
+        {
             Ok(response) => response,
             Err(_) => Err(0),
         }
     }
 
     /// Returns the address of a group's coordinator, or `None` if the lookup fails.
-    pub(super) async fn coordinator(&self, group: &str) -> Option<Addr> {
+    pub(super) async fn find_coordinator(&self, group: &str) -> Option<Addr> {
         self.0
             .call_next_broker(RESPONSE_TIMEOUT, |channel| groups::find_coordinator(channel, group))
             .await
@@ -173,47 +202,49 @@ impl Cluster {
     }
 
     /// Connects to a broker. Responses are read on `thread`.
-    pub(crate) async fn connect(&self, thread: &Thread, node: i32) -> io::Result<Channel> {
+    pub(crate) async fn connect(&self, thread: &Thread, node: i32) -> io::Result<BrokerChannel> {
         let addr =
             self.0.state.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
-        Channel::connect(&self.0.host, thread, &addr, self.0.host.name(), CONNECT_TIMEOUT).await
+        BrokerChannel::connect(&self.0.host, thread, &addr, self.0.host.name(), CONNECT_TIMEOUT)
+            .await
     }
 
     /// Adds a topic to those whose metadata is requested.
     pub(crate) fn track_topic(&self, topic: &Arc<str>) {
-        if self.0.state.lock().topics.insert(topic.clone()) {
-            self.refresh();
+        if self.0.state.lock().tracked_topics.insert(topic.clone()) {
+            self.request_refresh();
         }
     }
 
     /// Marks the metadata as stale and wakes the refresh task.
-    pub(crate) fn refresh(&self) {
+    pub(crate) fn request_refresh(&self) {
         self.0.state.lock().needs_refresh = true;
-        self.0.stale.notify_one();
+        self.0.refresh_wakeup.notify_one();
     }
 
     /// Registers `listener` to be notified after every refresh attempt, successful or not.
     pub(crate) fn add_listener(&self, listener: &Arc<Notify>) {
-        self.0.state.lock().listeners.push(listener.clone());
+        self.0.state.lock().refresh_listeners.push(listener.clone());
     }
 
     /// Unregisters `listener`.
     pub(crate) fn remove_listener(&self, listener: &Arc<Notify>) {
-        self.0.state.lock().listeners.retain(|l| !Arc::ptr_eq(l, listener));
+        self.0.state.lock().refresh_listeners.retain(|l| !Arc::ptr_eq(l, listener));
     }
 }
 
-impl Shared {
+impl ClusterShared {
     /// Refreshes the metadata whenever it is marked as stale.
     async fn refresh_loop(self: Arc<Self>) {
         loop {
             if !std::mem::take(&mut self.state.lock().needs_refresh) {
-                self.stale.notified().await;
+                self.refresh_wakeup.notified().await;
                 continue;
             }
-            let topics: Vec<Arc<str>> = self.state.lock().topics.iter().cloned().collect();
-            let response =
-                self.call_next_broker(RESPONSE_TIMEOUT, |c| requests::metadata(c, topics)).await;
+            let topics: Vec<Arc<str>> = self.state.lock().tracked_topics.iter().cloned().collect();
+            let response = self
+                .call_next_broker(RESPONSE_TIMEOUT, |c| requests::request_metadata(c, topics))
+                .await;
             let listeners = {
                 let mut state = self.state.lock();
                 match response {
@@ -224,7 +255,7 @@ impl Shared {
                     }
                     Err(_) => state.needs_refresh = true,
                 }
-                state.listeners.clone()
+                state.refresh_listeners.clone()
             };
             listeners.iter().for_each(|listener| listener.notify_one());
             self.back_off(Duration::MAX).await;
@@ -234,8 +265,8 @@ impl Shared {
     async fn back_off(&self, limit: Duration) {
         let request_count = self.state.lock().request_count as u64;
         let mut rng = self.host.rng("client_pause", request_count);
-        let shortest = BACKOFF / 2;
-        let longest = BACKOFF * 3 / 2;
+        let shortest = MEAN_BACKOFF / 2;
+        let longest = MEAN_BACKOFF * 3 / 2;
         let ns = rng.between(shortest.as_nanos() as u64, longest.as_nanos() as u64);
         self.host.clock().sleep(Duration::from_nanos(ns).min(limit)).await;
     }
@@ -244,33 +275,34 @@ impl Shared {
     async fn call_next_broker<T, F: Future<Output = io::Result<T>>>(
         &self,
         timeout: Duration,
-        send: impl FnOnce(Channel) -> F,
+        send: impl FnOnce(BrokerChannel) -> F,
     ) -> io::Result<T> {
         let addr = {
             let mut state = self.state.lock();
             state.request_count += 1;
             // Bootstrap addresses are always kept, because they outlive discovered ones.
-            let discovered = state.brokers.values().filter(|addr| !self.bootstrap.contains(addr));
-            let known: Vec<&Addr> = self.bootstrap.iter().chain(discovered).collect();
+            let discovered =
+                state.brokers.values().filter(|addr| !self.bootstrap_addrs.contains(addr));
+            let known: Vec<&Addr> = self.bootstrap_addrs.iter().chain(discovered).collect();
             known[state.request_count % known.len()].clone()
         };
-        let request = async { send(self.channel(&addr).await?).await };
+        let request = async { send(self.get_or_connect(&addr).await?).await };
         let timed_out = || io::Error::from(io::ErrorKind::TimedOut);
         let response =
-            self.host.clock().within(timeout, request).await.unwrap_or_else(|| Err(timed_out()));
+            self.host.clock().timeout(timeout, request).await.unwrap_or_else(|| Err(timed_out()));
         if response.is_err() {
             self.state.lock().channels.remove(&addr);
         }
         response
     }
 
-    async fn channel(&self, addr: &Addr) -> io::Result<Channel> {
+    async fn get_or_connect(&self, addr: &Addr) -> io::Result<BrokerChannel> {
         if let Some(channel) = self.state.lock().channels.get(addr).filter(|c| !c.is_closed()) {
             return Ok(channel.clone());
         }
         let name = self.host.name();
         let channel =
-            Channel::connect(&self.host, &self.thread, addr, name, CONNECT_TIMEOUT).await?;
+            BrokerChannel::connect(&self.host, &self.thread, addr, name, CONNECT_TIMEOUT).await?;
         self.state.lock().channels.insert(addr.clone(), channel.clone());
         Ok(channel)
     }

@@ -14,15 +14,15 @@ use bytes::Bytes;
 use host::{Host, Mono, Mutex, Task, Thread};
 use tokio::sync::Notify;
 
-use super::requests::{self, EARLIEST, LATEST};
+use super::requests::{self, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use super::{Cluster, codes};
 use crate::PartitionId;
-use crate::batch::{self, Limits, Origin};
-use crate::channel::Channel;
+use crate::batch::{self, BatchOrigin, SizeLimits};
+use crate::channel::BrokerChannel;
 use crate::wire::FetchedPartition;
 
 /// The backoff after an error.
-const BACKOFF: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A consumer's fetch sizes and timeouts.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl Default for FetchOptions {
 
 /// The position at which a consumer starts reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begin {
+pub enum StartPosition {
     /// The earliest available record.
     Start,
     /// The next record to be produced.
@@ -81,30 +81,30 @@ pub struct Consumer {
     thread: Thread,
     cluster: Cluster,
     options: FetchOptions,
-    limits: Limits,
+    limits: SizeLimits,
 }
 
 /// A consumer's position in one partition.
-struct Position {
+struct FetchPosition {
     leader: Option<i32>,
-    /// The next offset, or `Err` with `EARLIEST` or `LATEST` if it still has to be looked up.
-    next: Result<i64, i64>,
+    /// The next offset, or `Err` with `EARLIEST_TIMESTAMP` or `LATEST_TIMESTAMP` if it still has to be looked up.
+    next_offset: Result<i64, i64>,
 }
 
 /// The state shared by the tasks of `Consumer::follow`.
-struct FollowState<S> {
+struct FetchTasksShared<S> {
     consumer: Consumer,
-    positions: Mutex<BTreeMap<PartitionId, Position>>,
-    links: Mutex<BTreeMap<i32, (Arc<Notify>, Task)>>,
-    sink: S,
+    positions: Mutex<BTreeMap<PartitionId, FetchPosition>>,
+    fetch_tasks: Mutex<BTreeMap<i32, (Arc<Notify>, Task)>>,
+    record_sink: S,
 }
 
 /// Cancels the tasks of `Consumer::follow` on drop.
-struct FollowGuard<S>(Arc<FollowState<S>>);
+struct FetchTasksGuard<S>(Arc<FetchTasksShared<S>>);
 
-impl<S> Drop for FollowGuard<S> {
+impl<S> Drop for FetchTasksGuard<S> {
     fn drop(&mut self) {
-        let links = std::mem::take(&mut *self.0.links.lock());
+        let links = std::mem::take(&mut *self.0.fetch_tasks.lock());
         links.into_values().for_each(|(_, task)| task.cancel());
     }
 }
@@ -116,7 +116,7 @@ impl Consumer {
         let thread = thread.clone();
         let cluster = cluster.clone();
         // A batch is never larger than a response, but a well-compressed one can expand to more.
-        let limits = Limits::new(64 << 20, 64 << 20);
+        let limits = SizeLimits::new(64 << 20, 64 << 20);
         Consumer { host, thread, cluster, options, limits }
     }
 
@@ -124,7 +124,7 @@ impl Consumer {
     /// as the returned future is polled.
     pub async fn follow(
         self,
-        places: Vec<(PartitionId, Begin)>,
+        places: Vec<(PartitionId, StartPosition)>,
         sink: impl Fn(Fetched<'_>) + Send + Sync + 'static,
     ) {
         let metadata_changed = Arc::new(Notify::new());
@@ -132,17 +132,21 @@ impl Consumer {
         let mut positions = BTreeMap::new();
         for (place, begin) in places {
             self.cluster.track_topic(&place.topic);
-            let next = match begin {
-                Begin::Start => Err(EARLIEST),
-                Begin::End => Err(LATEST),
-                Begin::At(offset) => Ok(offset),
+            let next_offset = match begin {
+                StartPosition::Start => Err(EARLIEST_TIMESTAMP),
+                StartPosition::End => Err(LATEST_TIMESTAMP),
+                StartPosition::At(offset) => Ok(offset),
             };
-            positions.insert(place, Position { leader: None, next });
+            positions.insert(place, FetchPosition { leader: None, next_offset });
         }
         let positions = Mutex::new(positions);
-        let links = Mutex::default();
-        let following =
-            FollowGuard(Arc::new(FollowState { consumer: self, positions, links, sink }));
+        let fetch_tasks = Mutex::default();
+        let following = FetchTasksGuard(Arc::new(FetchTasksShared {
+            consumer: self,
+            positions,
+            fetch_tasks,
+            record_sink: sink,
+        }));
         loop {
             following.0.update_leaders();
             metadata_changed.notified().await;
@@ -163,7 +167,7 @@ impl Consumer {
         let mut range = None;
         let mut next = 0;
         let mut last_code = 0;
-        let mut channel: Option<(i32, Channel)> = None;
+        let mut channel: Option<(i32, BrokerChannel)> = None;
         loop {
             let Some((start, end)) = range else {
                 match self.offset_range(place, &mut channel, deadline).await {
@@ -180,9 +184,10 @@ impl Consumer {
                 requests::fetch(c, from, self.options)
             });
             match part.await.map(|mut parts| parts.pop()) {
-                Ok(Some((_, part))) if part.error == 0 => {
-                    let next_offset =
-                        self.deliver(place, &part, next, &sink).ok_or(ReadError::Damaged)?;
+                Ok(Some((_, part))) if part.error_code == 0 => {
+                    let next_offset = self
+                        .deliver_records(place, &part, next, &sink)
+                        .ok_or(ReadError::Damaged)?;
                     match next_offset > next {
                         true => deadline = clock.now() + idle_timeout,
                         false => {
@@ -192,8 +197,8 @@ impl Consumer {
                     next = next_offset;
                 }
                 Ok(part) => {
-                    let code = part.map_or(0, |(_, part)| part.error);
-                    if code == codes::OUT_OF_RANGE {
+                    let code = part.map_or(0, |(_, part)| part.error_code);
+                    if code == codes::OFFSET_OUT_OF_RANGE {
                         // The next records to read have been deleted.
                         range = None;
                     }
@@ -207,16 +212,16 @@ impl Consumer {
     /// Backs off before a retry after error `code`. Fails if the deadline passes.
     async fn back_off(
         &self,
-        channel: &mut Option<(i32, Channel)>,
+        channel: &mut Option<(i32, BrokerChannel)>,
         code: i16,
         deadline: Mono,
     ) -> Result<i16, ReadError> {
         if code == 0 || codes::is_stale_metadata(code) {
             *channel = None;
-            self.cluster.refresh();
+            self.cluster.request_refresh();
         }
         let clock = self.host.clock();
-        clock.sleep_until(deadline.min(clock.now() + BACKOFF)).await;
+        clock.sleep_until(deadline.min(clock.now() + RETRY_BACKOFF)).await;
         if clock.now() >= deadline { Err(ReadError::Late(code)) } else { Ok(code) }
     }
 
@@ -225,11 +230,11 @@ impl Consumer {
     async fn offset_range(
         &self,
         place: &PartitionId,
-        channel: &mut Option<(i32, Channel)>,
+        channel: &mut Option<(i32, BrokerChannel)>,
         deadline: Mono,
     ) -> Result<(i64, i64), i16> {
         let mut found = [0; 2];
-        for (slot, time) in found.iter_mut().zip([EARLIEST, LATEST]) {
+        for (slot, time) in found.iter_mut().zip([EARLIEST_TIMESTAMP, LATEST_TIMESTAMP]) {
             let wanted = vec![(place.clone(), time)];
             let response = self
                 .call_leader(place, channel, deadline, |c| requests::list_offsets(c, wanted))
@@ -248,9 +253,9 @@ impl Consumer {
     async fn call_leader<T, F: Future<Output = std::io::Result<T>>>(
         &self,
         place: &PartitionId,
-        channel: &mut Option<(i32, Channel)>,
+        channel: &mut Option<(i32, BrokerChannel)>,
         deadline: Mono,
-        send: impl FnOnce(Channel) -> F,
+        send: impl FnOnce(BrokerChannel) -> F,
     ) -> Result<T, i16> {
         let clock = self.host.clock();
         let leader = self.cluster.leader(place).ok_or(5_i16)?;
@@ -264,7 +269,7 @@ impl Consumer {
         let open = open.clone();
         let left = deadline.since(clock.now());
         let within = (self.options.wait + self.options.request_timeout).min(left);
-        match clock.within(within, send(open)).await {
+        match clock.timeout(within, send(open)).await {
             Some(Ok(response)) => Ok(response),
             _ => Err(0),
         }
@@ -272,7 +277,7 @@ impl Consumer {
 
     /// Passes the fetched records at or after offset `from` to `sink`. Returns the next offset to
     /// fetch, or `None` if the data is corrupt.
-    pub(super) fn deliver(
+    pub(super) fn deliver_records(
         &self,
         place: &PartitionId,
         part: &FetchedPartition,
@@ -281,24 +286,27 @@ impl Consumer {
     ) -> Option<i64> {
         let mut next = from;
         let mut records = Vec::new();
-        for batch in batch::batches(part.records.clone(), Origin::Peer, &self.limits).ok()? {
-            for record in batch::decode(&batch, &self.limits).ok()? {
+        for batch in
+            batch::parse_batches(part.records.clone(), BatchOrigin::BrokerOrDisk, &self.limits)
+                .ok()?
+        {
+            for record in batch::decode_records(&batch, &self.limits).ok()? {
                 if record.offset >= from {
                     let value = record.value.as_deref().map(Bytes::copy_from_slice);
                     let value = value.unwrap_or_default();
                     records.push((record.offset, value));
                 }
             }
-            next = next.max(batch.last() + 1);
+            next = next.max(batch.last_offset() + 1);
         }
         if !records.is_empty() {
-            sink(Fetched { place, watermark: part.watermark, records });
+            sink(Fetched { place, watermark: part.high_watermark, records });
         }
         Some(next)
     }
 }
 
-impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FollowState<S> {
+impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FetchTasksShared<S> {
     /// Updates each partition's leader from the metadata and wakes the fetch tasks of the new
     /// leaders.
     fn update_leaders(self: &Arc<Self>) {
@@ -310,11 +318,11 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FollowState<S> {
                 new_leaders.extend(leader);
             }
         }
-        let mut links = self.links.lock();
+        let mut links = self.fetch_tasks.lock();
         for node in new_leaders {
             let (wake, _) = links.entry(node).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
-                let link = self.clone().read_from(node, wake.clone());
+                let link = self.clone().fetch_loop(node, wake.clone());
                 let task = self.consumer.thread.spawn("consumer_link", link);
                 (wake, task)
             });
@@ -323,16 +331,16 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FollowState<S> {
     }
 
     /// Fetches the partitions that `node` leads, in a loop.
-    async fn read_from(self: Arc<Self>, node: i32, wake: Arc<Notify>) {
-        let mut channel: Option<Channel> = None;
+    async fn fetch_loop(self: Arc<Self>, node: i32, wake: Arc<Notify>) {
+        let mut channel: Option<BrokerChannel> = None;
         loop {
-            let own = |p: &Position| p.leader == Some(node);
+            let own = |p: &FetchPosition| p.leader == Some(node);
             let is_idle = !self.positions.lock().values().any(own);
             if is_idle {
                 wake.notified().await;
                 continue;
             }
-            if channel.as_ref().is_none_or(Channel::is_closed) {
+            if channel.as_ref().is_none_or(BrokerChannel::is_closed) {
                 channel = self.consumer.cluster.connect(&self.consumer.thread, node).await.ok();
             }
             let succeeded = match &channel {
@@ -341,21 +349,21 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FollowState<S> {
             };
             if !succeeded {
                 channel = None;
-                self.consumer.cluster.refresh();
-                self.consumer.host.clock().sleep(BACKOFF).await;
+                self.consumer.cluster.request_refresh();
+                self.consumer.host.clock().sleep(RETRY_BACKOFF).await;
             }
         }
     }
 
     /// Looks up missing start offsets, or else fetches once. Returns `None` after an error, a
     /// timeout or a rejection.
-    async fn fetch_once(&self, node: i32, channel: &Channel) -> Option<()> {
+    async fn fetch_once(&self, node: i32, channel: &BrokerChannel) -> Option<()> {
         let mut unknown = Vec::new();
         let mut known = Vec::new();
         for (place, position) in
             self.positions.lock().iter().filter(|(_, p)| p.leader == Some(node))
         {
-            match position.next {
+            match position.next_offset {
                 Ok(offset) => known.push((place.clone(), offset)),
                 Err(time) => unknown.push((place.clone(), time)),
             }
@@ -364,20 +372,20 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FollowState<S> {
         let options = self.consumer.options;
         if !unknown.is_empty() {
             let request = requests::list_offsets(channel.clone(), unknown);
-            let found = clock.within(options.request_timeout, request).await?.ok()?;
+            let found = clock.timeout(options.request_timeout, request).await?.ok()?;
             let mut error_code = None;
             for (place, code, offset) in found {
                 if code != 0 {
                     error_code = Some(code);
                 } else if let Some(position) = self.positions.lock().get_mut(&place) {
-                    position.next = Ok(offset);
+                    position.next_offset = Ok(offset);
                 }
             }
             return error_code.is_none().then_some(());
         }
         let request = requests::fetch(channel.clone(), known, options);
         let within = options.request_timeout + options.wait;
-        let parts = clock.within(within, request).await?.ok()?;
+        let parts = clock.timeout(within, request).await?.ok()?;
         let mut result = Some(());
         for (place, part) in parts {
             result = self.handle_fetched(&place, &part).and(result);
@@ -386,14 +394,14 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FollowState<S> {
     }
 
     fn handle_fetched(&self, place: &PartitionId, part: &FetchedPartition) -> Option<()> {
-        let from = self.positions.lock().get(place)?.next.ok()?;
-        let next = match part.error {
-            0 => Ok(self.consumer.deliver(place, part, from, &self.sink)?),
+        let from = self.positions.lock().get(place)?.next_offset.ok()?;
+        let next = match part.error_code {
+            0 => Ok(self.consumer.deliver_records(place, part, from, &self.record_sink)?),
             // The consumer's position is before the log's start or after its end.
-            codes::OUT_OF_RANGE => Err(LATEST),
+            codes::OFFSET_OUT_OF_RANGE => Err(LATEST_TIMESTAMP),
             _ => return None,
         };
-        self.positions.lock().get_mut(place)?.next = next;
-        (part.error == 0).then_some(())
+        self.positions.lock().get_mut(place)?.next_offset = next;
+        (part.error_code == 0).then_some(())
     }
 }

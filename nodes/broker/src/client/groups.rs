@@ -31,14 +31,14 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::Cluster;
 use super::assign::{Assignments, Subscription};
-use super::membership::Membership;
-use super::requests::{Offsets, by_topic, ms, with_partitions};
+use super::membership::GroupMemberConfig;
+use super::requests::{PartitionOffsetResults, group_by_topic, to_millis_i32, with_partition_ids};
 use crate::PartitionId;
-use crate::channel::Channel;
-use crate::wire::{text, topic_name};
+use crate::channel::BrokerChannel;
+use crate::wire::{str_bytes, topic_name};
 
 /// The backoff between attempts to fetch a group's committed offsets, and the connect timeout.
-const BACKOFF: Duration = Duration::from_millis(50);
+const OFFSET_FETCH_BACKOFF: Duration = Duration::from_millis(50);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The consumer protocol versions that this client uses.
 const SUBSCRIPTION_VERSION: i16 = 1;
@@ -46,24 +46,24 @@ const ASSIGNMENT_VERSION: i16 = 0;
 
 /// The member id and generation that identify a member to its coordinator.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Identity {
-    pub(super) id: Arc<str>,
+pub(super) struct MemberIdAndGeneration {
+    pub(super) member_id: Arc<str>,
     pub(super) generation: i32,
 }
 
 /// The result of a successful JoinGroup.
-pub(super) struct JoinResult {
-    pub(super) identity: Identity,
+pub(super) struct JoinGroupResult {
+    pub(super) identity: MemberIdAndGeneration,
     /// All members' subscriptions, if this member is the group leader.
     pub(super) subscriptions: Option<Vec<Subscription>>,
 }
 
-fn group_id(config: &Membership) -> GroupId {
-    GroupId(text(&config.group))
+fn group_id(config: &GroupMemberConfig) -> GroupId {
+    GroupId(str_bytes(&config.group))
 }
 
-fn instance_id(config: &Membership) -> Option<StrBytes> {
-    config.instance.as_deref().map(text)
+fn instance_id(config: &GroupMemberConfig) -> Option<StrBytes> {
+    config.instance.as_deref().map(str_bytes)
 }
 
 fn invalid_data(why: &str) -> io::Error {
@@ -91,10 +91,10 @@ fn decode_versioned<T: Decodable>(newest: i16, mut bytes: Bytes) -> io::Result<T
 
 /// Sends FindCoordinator. The inner error is Kafka's error code.
 pub(super) async fn find_coordinator(
-    channel: Channel,
+    channel: BrokerChannel,
     name: &str,
 ) -> io::Result<Result<Addr, i16>> {
-    let request = FindCoordinatorRequest::default().with_key(text(name));
+    let request = FindCoordinatorRequest::default().with_key(str_bytes(name));
     let response = channel.call(3, &request).await?;
     Ok(match response.error_code {
         0 => Ok(Addr(format!("{}:{}", response.host, response.port))),
@@ -103,35 +103,35 @@ pub(super) async fn find_coordinator(
 }
 
 /// Sends JoinGroup. The inner error is Kafka's error code and the member id to rejoin with.
-pub(super) async fn join(
-    channel: Channel,
-    config: &Membership,
+pub(super) async fn join_group(
+    channel: BrokerChannel,
+    config: &GroupMemberConfig,
     id: &str,
     owned: &[PartitionId],
-) -> io::Result<Result<JoinResult, (i16, Arc<str>)>> {
-    let owned = by_topic(owned.iter().map(|place| (place.clone(), ())));
+) -> io::Result<Result<JoinGroupResult, (i16, Arc<str>)>> {
+    let owned = group_by_topic(owned.iter().map(|place| (place.clone(), ())));
     let owned = owned.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, ())| index);
         Owned::default().with_topic(topic_name(&topic)).with_partitions(partitions.collect())
     });
     let subscription = ConsumerProtocolSubscription::default()
-        .with_topics(config.topics.iter().map(|topic| text(topic)).collect())
+        .with_topics(config.topics.iter().map(|topic| str_bytes(topic)).collect())
         .with_owned_partitions(owned.collect());
     let protocol = JoinGroupRequestProtocol::default()
-        .with_name(StrBytes::from_static_str(config.protocol()))
+        .with_name(StrBytes::from_static_str(config.assignor_name()))
         .with_metadata(encode_versioned(SUBSCRIPTION_VERSION, &subscription));
     let request = JoinGroupRequest::default()
         .with_group_id(group_id(config))
-        .with_session_timeout_ms(ms(config.session))
-        .with_rebalance_timeout_ms(ms(config.rebalance))
-        .with_member_id(text(id))
+        .with_session_timeout_ms(to_millis_i32(config.session))
+        .with_rebalance_timeout_ms(to_millis_i32(config.rebalance))
+        .with_member_id(str_bytes(id))
         .with_group_instance_id(instance_id(config))
         .with_protocol_type(StrBytes::from_static_str("consumer"))
         .with_protocols(vec![protocol]);
     let response = channel.call(5, &request).await?;
-    let id: Arc<str> = response.member_id.as_str().into();
+    let member_id: Arc<str> = response.member_id.as_str().into();
     if response.error_code != 0 {
-        return Ok(Err((response.error_code, id)));
+        return Ok(Err((response.error_code, member_id)));
     }
     let is_leader = response.leader == response.member_id;
     let decode_subscription =
@@ -143,9 +143,9 @@ pub(super) async fn join(
             });
             let topics = decoded.topics.iter().map(|topic| topic.as_str().into()).collect();
             Ok(Subscription {
-                id: member.member_id.as_str().into(),
+                member_id: member.member_id.as_str().into(),
                 topics,
-                owned: owned.collect(),
+                owned_partitions: owned.collect(),
             })
         };
     let subscriptions = response
@@ -153,20 +153,20 @@ pub(super) async fn join(
         .into_iter()
         .map(decode_subscription)
         .collect::<io::Result<Vec<Subscription>>>()?;
-    let identity = Identity { id, generation: response.generation_id };
-    Ok(Ok(JoinResult { identity, subscriptions: is_leader.then_some(subscriptions) }))
+    let identity = MemberIdAndGeneration { member_id, generation: response.generation_id };
+    Ok(Ok(JoinGroupResult { identity, subscriptions: is_leader.then_some(subscriptions) }))
 }
 
 /// Sends SyncGroup and returns this member's assignment. The group leader passes the assignments of
 /// all members. The inner error is Kafka's error code.
-pub(super) async fn sync(
-    channel: Channel,
-    config: &Membership,
-    identity: &Identity,
+pub(super) async fn sync_group(
+    channel: BrokerChannel,
+    config: &GroupMemberConfig,
+    identity: &MemberIdAndGeneration,
     assignments: Assignments,
 ) -> io::Result<Result<Vec<PartitionId>, i16>> {
     let assignment = |(id, places): (Arc<str>, Vec<PartitionId>)| {
-        let topics = by_topic(places.into_iter().map(|place| (place, ())));
+        let topics = group_by_topic(places.into_iter().map(|place| (place, ())));
         let topics = topics.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(index, ())| index);
             TopicPartition::default()
@@ -176,13 +176,13 @@ pub(super) async fn sync(
         let assignment =
             ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect());
         SyncGroupRequestAssignment::default()
-            .with_member_id(text(&id))
+            .with_member_id(str_bytes(&id))
             .with_assignment(encode_versioned(ASSIGNMENT_VERSION, &assignment))
     };
     let request = SyncGroupRequest::default()
         .with_group_id(group_id(config))
         .with_generation_id(identity.generation)
-        .with_member_id(text(&identity.id))
+        .with_member_id(str_bytes(&identity.member_id))
         .with_group_instance_id(instance_id(config))
         .with_assignments(assignments.into_iter().map(assignment).collect());
     let response = channel.call(3, &request).await?;
@@ -201,26 +201,26 @@ pub(super) async fn sync(
 }
 
 /// Sends a heartbeat and returns Kafka's error code.
-pub(super) async fn heartbeat(
-    channel: Channel,
-    config: &Membership,
-    identity: &Identity,
+pub(super) async fn send_heartbeat(
+    channel: BrokerChannel,
+    config: &GroupMemberConfig,
+    identity: &MemberIdAndGeneration,
 ) -> io::Result<i16> {
     let request = HeartbeatRequest::default()
         .with_group_id(group_id(config))
         .with_generation_id(identity.generation)
-        .with_member_id(text(&identity.id))
+        .with_member_id(str_bytes(&identity.member_id))
         .with_group_instance_id(instance_id(config));
     Ok(channel.call(3, &request).await?.error_code)
 }
 
 /// Leaves the group.
-pub(super) async fn leave(
-    channel: Channel,
-    config: &Membership,
-    identity: &Identity,
+pub(super) async fn leave_group(
+    channel: BrokerChannel,
+    config: &GroupMemberConfig,
+    identity: &MemberIdAndGeneration,
 ) -> io::Result<()> {
-    let member = MemberIdentity::default().with_member_id(text(&identity.id));
+    let member = MemberIdentity::default().with_member_id(str_bytes(&identity.member_id));
     let request = LeaveGroupRequest::default()
         .with_group_id(group_id(config))
         .with_members(vec![member.with_group_instance_id(instance_id(config))]);
@@ -228,14 +228,14 @@ pub(super) async fn leave(
 }
 
 /// Commits offsets. Returns the partition, error code and offset for each.
-pub(super) async fn commit(
-    channel: Channel,
-    config: &Membership,
-    identity: &Identity,
+pub(super) async fn commit_offsets(
+    channel: BrokerChannel,
+    config: &GroupMemberConfig,
+    identity: &MemberIdAndGeneration,
     offsets: Vec<(PartitionId, i64)>,
-) -> io::Result<Offsets> {
+) -> io::Result<PartitionOffsetResults> {
     let sent = offsets.clone();
-    let topics = by_topic(offsets).into_iter().map(|(topic, partitions)| {
+    let topics = group_by_topic(offsets).into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, offset)| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(index)
@@ -250,13 +250,13 @@ pub(super) async fn commit(
     let request = OffsetCommitRequest::default()
         .with_group_id(group_id(config))
         .with_generation_id_or_member_epoch(identity.generation)
-        .with_member_id(text(&identity.id))
+        .with_member_id(str_bytes(&identity.member_id))
         .with_group_instance_id(instance_id(config))
         .with_topics(topics.collect());
     let response = channel.call(7, &request).await?;
     let results = response.topics.into_iter();
     let results =
-        results.flat_map(|t| with_partitions(&t.name, t.partitions, |p| p.partition_index));
+        results.flat_map(|t| with_partition_ids(&t.name, t.partitions, |p| p.partition_index));
     let offset = |place: &PartitionId| {
         sent.iter().find(|(p, _)| p == place).map_or(-1, |(_, offset)| *offset)
     };
@@ -265,25 +265,25 @@ pub(super) async fn commit(
 
 /// Fetches the group's committed offsets. Returns the partition, error code and offset for each,
 /// with -1 if nothing was committed.
-pub(super) async fn fetch_offsets(
-    channel: Channel,
+pub(super) async fn fetch_committed_offsets(
+    channel: BrokerChannel,
     name: &str,
     places: &[PartitionId],
-) -> io::Result<Offsets> {
-    let topics = by_topic(places.iter().map(|place| (place.clone(), ())));
+) -> io::Result<PartitionOffsetResults> {
+    let topics = group_by_topic(places.iter().map(|place| (place.clone(), ())));
     let topics = topics.into_iter().map(|(topic, partitions)| {
         OffsetFetchRequestTopic::default()
             .with_name(topic_name(&topic))
             .with_partition_indexes(partitions.into_iter().map(|(index, ())| index).collect())
     });
     let request = OffsetFetchRequest::default()
-        .with_group_id(GroupId(text(name)))
+        .with_group_id(GroupId(str_bytes(name)))
         .with_topics(Some(topics.collect()));
     let response = channel.call(5, &request).await?;
     let top_level_code = response.error_code;
     let results = response.topics.into_iter();
     let results =
-        results.flat_map(|t| with_partitions(&t.name, t.partitions, |p| p.partition_index));
+        results.flat_map(|t| with_partition_ids(&t.name, t.partitions, |p| p.partition_index));
     let code = |code: i16| if top_level_code == 0 { code } else { top_level_code };
     Ok(results.map(|(place, p)| (place, code(p.error_code), p.committed_offset)).collect())
 }
@@ -301,11 +301,12 @@ impl Cluster {
         let deadline = clock.now() + within;
         while clock.now() < deadline {
             let left = deadline.since(clock.now());
-            let found = clock.within(left, self.try_fetch_committed(group, places)).await.flatten();
+            let found =
+                clock.timeout(left, self.try_fetch_committed(group, places)).await.flatten();
             if found.is_some() {
                 return found;
             }
-            clock.sleep(BACKOFF).await;
+            clock.sleep(OFFSET_FETCH_BACKOFF).await;
         }
         None
     }
@@ -315,12 +316,13 @@ impl Cluster {
         group: &str,
         places: &[PartitionId],
     ) -> Option<Vec<(PartitionId, i64)>> {
-        let addr = self.coordinator(group).await?;
+        let addr = self.find_coordinator(group).await?;
         let host = self.host();
-        let channel = Channel::connect(host, self.thread(), &addr, host.name(), CONNECT_TIMEOUT)
-            .await
-            .ok()?;
-        let results = fetch_offsets(channel, group, places).await.ok()?;
+        let channel =
+            BrokerChannel::connect(host, self.thread(), &addr, host.name(), CONNECT_TIMEOUT)
+                .await
+                .ok()?;
+        let results = fetch_committed_offsets(channel, group, places).await.ok()?;
         let each =
             results.into_iter().map(|(place, code, offset)| (code == 0).then_some((place, offset)));
         each.collect()

@@ -18,80 +18,80 @@ use host::{Mono, Work};
 use tokio::sync::Notify;
 
 use super::codes;
-use super::producer::Inner;
-use super::queue::{AttemptResult, PendingBatch};
-use super::requests::{self, Offsets};
+use super::producer::ProducerShared;
+use super::queue::{PendingBatch, SendAttemptResult};
+use super::requests::{self, PartitionOffsetResults};
 use crate::PartitionId;
-use crate::channel::Channel;
+use crate::channel::BrokerChannel;
 
 /// The backoff after a failed connection attempt.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 
-type Call = Pin<Box<dyn Future<Output = io::Result<Offsets>> + Send>>;
+type ProduceFuture = Pin<Box<dyn Future<Output = io::Result<PartitionOffsetResults>> + Send>>;
 
 /// A request that is waiting for its response.
 struct InFlightRequest {
     batches: Vec<PendingBatch>,
-    call: Call,
+    response: ProduceFuture,
     deadline: Mono,
 }
 
 /// The reason that a link's task woke up.
-enum Wakeup {
-    Response(usize, io::Result<Offsets>),
-    Woken,
+enum LinkWakeup {
+    Response(usize, io::Result<PartitionOffsetResults>),
+    Notified,
     Timer,
 }
 
-struct Link {
-    inner: Arc<Inner>,
-    node: i32,
-    channel: Option<Channel>,
+struct ProducerLink {
+    producer: Arc<ProducerShared>,
+    broker_id: i32,
+    channel: Option<BrokerChannel>,
     in_flight: Vec<InFlightRequest>,
 }
 
 /// Sends the producer's batches for the partitions that `node` leads.
-pub(crate) async fn run(inner: Arc<Inner>, node: i32, wake: Arc<Notify>) {
-    let clock = inner.host.clock();
-    let mut link = Link { inner, node, channel: None, in_flight: Vec::new() };
+pub(crate) async fn run_producer_link(producer: Arc<ProducerShared>, node: i32, wake: Arc<Notify>) {
+    let clock = producer.host.clock();
+    let mut link = ProducerLink { producer, broker_id: node, channel: None, in_flight: Vec::new() };
     let mut alarm = clock.alarm();
     loop {
-        link.expire();
-        let backoff_until = link.send().await;
+        link.expire_batches();
+        let backoff_until = link.send_ready_batches().await;
         let next = link.next_deadline();
         alarm.set(backoff_until.map_or(next, |backoff_until| next.min(backoff_until)));
         let mut woken = std::pin::pin!(wake.notified());
         let step = std::future::poll_fn(|cx| {
             for (at, request) in link.in_flight.iter_mut().enumerate() {
-                if let Poll::Ready(result) = request.call.as_mut().poll(cx) {
-                    return Poll::Ready(Wakeup::Response(at, result));
+                if let Poll::Ready(result) = request.response.as_mut().poll(cx) {
+                    return Poll::Ready(LinkWakeup::Response(at, result));
                 }
             }
             if backoff_until.is_none() && woken.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(Wakeup::Woken);
+                return Poll::Ready(LinkWakeup::Notified);
             }
-            alarm.poll_ring(cx).map(|()| Wakeup::Timer)
+            alarm.poll_wait(cx).map(|()| LinkWakeup::Timer)
         });
         match step.await {
-            Wakeup::Response(at, result) => link.handle_response(at, result),
-            Wakeup::Woken => {}
-            Wakeup::Timer => link.check_request_timeouts(),
+            LinkWakeup::Response(at, result) => link.handle_response(at, result),
+            LinkWakeup::Notified => {}
+            LinkWakeup::Timer => link.check_request_timeouts(),
         }
     }
 }
 
-impl Link {
+impl ProducerLink {
     /// Sends ready batches until the in-flight limit is reached. Returns the end of the backoff if
     /// connecting failed.
-    async fn send(&mut self) -> Option<Mono> {
-        let limit = if self.inner.options.acks == 0 {
+    async fn send_ready_batches(&mut self) -> Option<Mono> {
+        let limit = if self.producer.options.acks == 0 {
             usize::MAX
         } else {
-            self.inner.options.max_in_flight
+            self.producer.options.max_in_flight
         };
         while self.in_flight.len() < limit.max(1) {
-            let now = self.inner.host.now();
-            if self.channel.as_ref().is_some_and(Channel::is_closed) {
+            let now = self.producer.host.now();
+            if self.channel.as_ref().is_some_and(BrokerChannel::is_closed) {
                 // Let the in-flight requests fail first.
                 if !self.in_flight.is_empty() {
                     return None;
@@ -99,28 +99,28 @@ impl Link {
                 self.channel = None;
                 // With acks = 0, a broker signals that it is not the leader by closing the
                 // connection.
-                self.inner.cluster.refresh();
+                self.producer.cluster.request_refresh();
             }
             if self.channel.is_none() {
-                if self.inner.queues().next_deadline(self.node, now) == Mono::NEVER {
+                if self.producer.lock_queues().next_deadline(self.broker_id, now) == Mono::NEVER {
                     return None;
                 }
                 if let Err(backoff_until) = self.connect().await {
                     return Some(backoff_until);
                 }
             }
-            let inner = self.inner.clone();
-            let skips = |number| inner.witness.skips(number);
-            let taken = inner.queues().take_ready(self.node, now, skips);
+            let inner = self.producer.clone();
+            let skips = |number| inner.observer.skips(number);
+            let taken = inner.lock_queues().take_ready(self.broker_id, now, skips);
             let nothing_ready = taken.skipped.is_empty() && taken.batches.is_empty();
-            if nothing_ready && inner.queues().needs_producer_id() {
+            if nothing_ready && inner.lock_queues().needs_producer_id() {
                 inner.wake_metadata_task();
             }
             for pending_batch in taken.skipped {
-                inner.complete(pending_batch, super::Outcome::LeftOut);
+                inner.complete_batch(pending_batch, super::BatchOutcome::LeftOut);
             }
             if !taken.batches.is_empty() {
-                self.dispatch(taken.batches).await;
+                self.send_produce_request(taken.batches).await;
             }
             if nothing_ready {
                 break;
@@ -130,45 +130,50 @@ impl Link {
     }
 
     async fn connect(&mut self) -> Result<(), Mono> {
-        let inner = &self.inner;
-        match inner.cluster.connect(&inner.thread, self.node).await {
+        let inner = &self.producer;
+        match inner.cluster.connect(&inner.thread, self.broker_id).await {
             Ok(channel) => {
                 self.channel = Some(channel);
                 Ok(())
             }
             Err(_) => {
-                inner.cluster.refresh();
+                inner.cluster.request_refresh();
                 Err(inner.host.now() + RECONNECT_BACKOFF)
             }
         }
     }
 
     /// Sends one request.
-    async fn dispatch(&mut self, mut pending: Vec<PendingBatch>) {
-        let inner = self.inner.clone();
+    async fn send_produce_request(&mut self, mut pending: Vec<PendingBatch>) {
+        let inner = self.producer.clone();
         let mut batches: Vec<(PartitionId, Bytes)> = Vec::with_capacity(pending.len());
         for pending_batch in &mut pending {
             if pending_batch.is_sealed() {
-                batches
-                    .push((inner.queues().place(pending_batch.lane).clone(), pending_batch.seal()));
+                batches.push((
+                    inner.lock_queues().partition_id(pending_batch.queue_index).clone(),
+                    pending_batch.seal(),
+                ));
                 continue;
             }
             // Charge for this crate's encoding, which `calibrate` measures, and then for a client
             // library's overhead.
-            let codec = inner.options.codec.work();
+            let codec = inner.options.codec.cpu_work_kind();
             for kind in ["record_encode"].into_iter().chain(codec) {
-                inner.thread.run(Work { kind, bytes: pending_batch.bytes }, || ()).await;
+                inner.thread.run(Work { kind, bytes: pending_batch.estimated_bytes }, || ()).await;
             }
-            let work = Work { kind: "client_encode", bytes: pending_batch.bytes };
+            let work = Work { kind: "client_encode", bytes: pending_batch.estimated_bytes };
             let sealed = inner.thread.run(work, || pending_batch.seal()).await;
-            inner.with_batch_info(pending_batch, |batch| inner.witness.leaves(batch));
-            batches.push((inner.queues().place(pending_batch.lane).clone(), sealed));
+            inner.with_batch_info(pending_batch, |batch| inner.observer.leaves(batch));
+            batches.push((
+                inner.lock_queues().partition_id(pending_batch.queue_index).clone(),
+                sealed,
+            ));
         }
-        let overrides = inner.witness.urged();
+        let overrides = inner.observer.urged();
         let Some(channel) = &self.channel else { return };
         let clock = inner.host.clock();
         let request_timeout = overrides.hurry.unwrap_or(inner.options.request_timeout);
-        inner.queues().skip_backoff = overrides.hurry.is_some();
+        inner.lock_queues().skip_backoff = overrides.hurry.is_some();
         if let Some(after) = overrides.repeat {
             self.send_duplicate(after, &batches, request_timeout);
             // The duplicate may be appended even if the original is rejected.
@@ -177,9 +182,10 @@ impl Link {
         let acks = inner.options.acks;
         if acks == 0 {
             let sent = requests::produce_without_acks(channel, batches).await;
-            let result =
-                sent.map_or(AttemptResult::Lost, |()| AttemptResult::Stored { offset: -1 });
-            if result == AttemptResult::Lost {
+            let result = sent.map_or(SendAttemptResult::NoResponse, |()| {
+                SendAttemptResult::Stored { offset: -1 }
+            });
+            if result == SendAttemptResult::NoResponse {
                 self.channel = None;
             }
             pending
@@ -187,11 +193,11 @@ impl Link {
                 .for_each(|pending_batch| inner.finish_attempt(pending_batch, result));
             return;
         }
-        let call =
+        let response =
             Box::pin(requests::produce(channel, acks, inner.options.request_timeout, batches));
         self.in_flight.push(InFlightRequest {
             batches: pending,
-            call,
+            response,
             deadline: clock.now() + request_timeout,
         });
     }
@@ -203,7 +209,7 @@ impl Link {
         batches: &[(PartitionId, Bytes)],
         request_timeout: Duration,
     ) {
-        let inner = self.inner.clone();
+        let inner = self.producer.clone();
         let batches = batches.to_vec();
         let Some(channel) = self.channel.clone() else { return };
         let copy = async move {
@@ -216,78 +222,78 @@ impl Link {
             }
             let timeout = inner.options.request_timeout;
             let _ = clock
-                .within(request_timeout, requests::produce(&channel, acks, timeout, batches))
+                .timeout(request_timeout, requests::produce(&channel, acks, timeout, batches))
                 .await;
         };
-        drop(self.inner.thread.spawn("producer_copy", copy));
+        drop(self.producer.thread.spawn("producer_copy", copy));
     }
 
-    fn handle_response(&mut self, at: usize, result: io::Result<Offsets>) {
+    fn handle_response(&mut self, at: usize, result: io::Result<PartitionOffsetResults>) {
         let request = self.in_flight.remove(at);
-        let inner = &self.inner;
+        let inner = &self.producer;
         let Ok(stored) = result else {
             self.channel = None;
-            inner.cluster.refresh();
-            request
-                .batches
-                .into_iter()
-                .for_each(|pending_batch| inner.finish_attempt(pending_batch, AttemptResult::Lost));
+            inner.cluster.request_refresh();
+            request.batches.into_iter().for_each(|pending_batch| {
+                inner.finish_attempt(pending_batch, SendAttemptResult::NoResponse)
+            });
             return;
         };
         let mut stale = false;
         for pending_batch in request.batches {
-            let place = inner.queues().place(pending_batch.lane).clone();
+            let place = inner.lock_queues().partition_id(pending_batch.queue_index).clone();
             let result = match stored.iter().find(|(of, ..)| *of == place) {
-                Some((_, 0, offset)) => AttemptResult::Stored { offset: *offset },
-                Some((_, code, _)) => AttemptResult::Rejected { code: *code },
-                None => AttemptResult::Lost,
+                Some((_, 0, offset)) => SendAttemptResult::Stored { offset: *offset },
+                Some((_, code, _)) => SendAttemptResult::Rejected { code: *code },
+                None => SendAttemptResult::NoResponse,
             };
-            stale |= matches!(result, AttemptResult::Rejected { code } if codes::is_stale_metadata(code));
+            stale |= matches!(result, SendAttemptResult::Rejected { code } if codes::is_stale_metadata(code));
             inner.finish_attempt(pending_batch, result);
         }
         if stale {
-            inner.cluster.refresh();
+            inner.cluster.request_refresh();
         }
     }
 
     /// If a response is overdue, drops the connection and treats all in-flight requests as lost.
     fn check_request_timeouts(&mut self) {
-        let now = self.inner.host.now();
+        let now = self.producer.host.now();
         if self.in_flight.iter().all(|request| now < request.deadline) {
             return;
         }
         self.channel = None;
-        self.inner.cluster.refresh();
+        self.producer.cluster.request_refresh();
         for pending_batch in self.in_flight.drain(..).flat_map(|request| request.batches) {
-            self.inner.finish_attempt(pending_batch, AttemptResult::Lost);
+            self.producer.finish_attempt(pending_batch, SendAttemptResult::NoResponse);
         }
     }
 
     /// Fails the batches, queued or in flight, that have exceeded the delivery timeout.
-    fn expire(&mut self) {
-        let inner = &self.inner;
+    fn expire_batches(&mut self) {
+        let inner = &self.producer;
         let now = inner.host.now();
-        let expired = inner.queues().expire(Some(self.node), now);
+        let expired = inner.lock_queues().take_expired(Some(self.broker_id), now);
         for (pending_batch, outcome) in expired {
-            inner.complete(pending_batch, outcome);
+            inner.complete_batch(pending_batch, outcome);
         }
         let delivery = inner.options.delivery_timeout;
         for request in &mut self.in_flight {
-            while let Some(at) = request.batches.iter().position(|p| now >= p.since + delivery) {
-                inner.finish_attempt(request.batches.remove(at), AttemptResult::Expired);
+            while let Some(at) = request.batches.iter().position(|p| now >= p.created_at + delivery)
+            {
+                inner.finish_attempt(request.batches.remove(at), SendAttemptResult::Expired);
             }
         }
     }
 
     /// Returns the next timer deadline.
     fn next_deadline(&self) -> Mono {
-        let inner = &self.inner;
+        let inner = &self.producer;
         let delivery = inner.options.delivery_timeout;
         let flights = self.in_flight.iter().map(|request| {
-            let parcels = request.batches.iter().map(|p| p.since + delivery);
+            let parcels = request.batches.iter().map(|p| p.created_at + delivery);
             parcels.min().unwrap_or(Mono::NEVER).min(request.deadline)
         });
-        let queued = inner.queues().next_deadline(self.node, inner.host.now());
+        let queued = inner.lock_queues().next_deadline(self.broker_id, inner.host.now());
         flights.min().unwrap_or(Mono::NEVER).min(queued)
     }
 }

@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use host::{Addr, Host, Mono, Thread};
 
-use super::groups::{self, Identity};
-use super::{Begin, Cluster, Consumer, Fetched, Membership, codes, requests};
+use super::groups::{self, MemberIdAndGeneration};
+use super::{Cluster, Consumer, Fetched, GroupMemberConfig, StartPosition, codes, requests};
 use crate::PartitionId;
-use crate::channel::Channel;
+use crate::channel::BrokerChannel;
 use crate::event::GroupEvent as Event;
 
 /// The backoff after a failure.
-const BACKOFF: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that a member spends on fetched records.
@@ -40,17 +40,17 @@ pub struct Member {
     host: Host,
     thread: Thread,
     cluster: Cluster,
-    reader: Consumer,
-    config: Membership,
-    identity: Identity,
+    consumer: Consumer,
+    config: GroupMemberConfig,
+    identity: MemberIdAndGeneration,
     /// Whether the member must join, because it has no generation or an outdated one.
     needs_join: bool,
-    coordinator: Option<Channel>,
-    leaders: BTreeMap<i32, Channel>,
+    coordinator_channel: Option<BrokerChannel>,
+    leader_channels: BTreeMap<i32, BrokerChannel>,
     /// The assigned partitions, each with the next offset to read if known.
     positions: BTreeMap<PartitionId, Option<i64>>,
     /// Offsets that are processed but not yet committed.
-    uncommitted: BTreeMap<PartitionId, i64>,
+    uncommitted_offsets: BTreeMap<PartitionId, i64>,
     next_heartbeat: Mono,
     next_commit: Mono,
     /// A counter for fetching from the leaders round-robin.
@@ -59,22 +59,27 @@ pub struct Member {
 
 impl Member {
     /// Creates a member that has not joined its group yet. Its connections run on `thread`.
-    pub fn new(host: &Host, thread: &Thread, cluster: &Cluster, config: Membership) -> Member {
+    pub fn new(
+        host: &Host,
+        thread: &Thread,
+        cluster: &Cluster,
+        config: GroupMemberConfig,
+    ) -> Member {
         for topic in &config.topics {
             cluster.track_topic(topic);
         }
         Member {
-            reader: Consumer::new(host, thread, cluster, config.patience),
+            consumer: Consumer::new(host, thread, cluster, config.patience),
             host: host.clone(),
             thread: thread.clone(),
             cluster: cluster.clone(),
             config,
-            identity: Identity::default(),
+            identity: MemberIdAndGeneration::default(),
             needs_join: true,
-            coordinator: None,
-            leaders: BTreeMap::new(),
+            coordinator_channel: None,
+            leader_channels: BTreeMap::new(),
             positions: BTreeMap::new(),
-            uncommitted: BTreeMap::new(),
+            uncommitted_offsets: BTreeMap::new(),
             next_heartbeat: Mono(0),
             next_commit: Mono(0),
             fetch_count: 0,
@@ -84,7 +89,7 @@ impl Member {
     /// The name that identifies this member in events: its instance id if it has one, otherwise its
     /// member id.
     fn name(&self) -> Arc<str> {
-        self.config.instance.as_deref().map_or_else(|| self.identity.id.clone(), Arc::from)
+        self.config.instance.as_deref().map_or_else(|| self.identity.member_id.clone(), Arc::from)
     }
 
     fn now(&self) -> Mono {
@@ -93,7 +98,7 @@ impl Member {
 
     /// Participates in the group until `until`, then leaves. Fetched records are passed to
     /// `process`, which returns how long they take to process.
-    pub async fn take_part(
+    pub async fn consume_until(
         &mut self,
         until: Mono,
         process: impl Fn(&Fetched<'_>) -> ProcessingTime,
@@ -101,13 +106,13 @@ impl Member {
         while self.now() < until {
             if self.needs_join {
                 if self.join().await.is_none() {
-                    self.host.clock().sleep(BACKOFF).await;
+                    self.host.clock().sleep(RETRY_BACKOFF).await;
                 }
                 continue;
             }
             self.run_due_timers().await;
-            if !self.needs_join && !self.read(&process).await {
-                self.sleep_with_heartbeats(until.min(self.now() + BACKOFF)).await;
+            if !self.needs_join && !self.fetch_and_process(&process).await {
+                self.sleep_with_heartbeats(until.min(self.now() + RETRY_BACKOFF)).await;
             }
         }
         if self.config.leaves {
@@ -115,13 +120,23 @@ impl Member {
         }
         if self.config.leaves
             && self.config.instance.is_none()
-            && let Some(channel) = self.coordinator.clone()
+            && let Some(channel) = self.coordinator_channel.clone()
         {
-            let leave = groups::leave(channel, &self.config, &self.identity);
-            let _ = self.host.clock().within(self.config.patience.request_timeout, leave).await;
+            let leave = groups::leave_group(channel, &self.config, &self.identity);
+            let _ = self.host.clock().timeout(self.config.patience.request_timeout, leave).await;
         }
         self.reset_membership();
-        self.identity = Identity::default();
+        self.identity = MemberIdAndGeneration::default();
+    }
+
+    /// The released name of [`Self::consume_until`].
+    #[doc(hidden)]
+    pub async fn take_part(
+        &mut self,
+        until: Mono,
+        process: impl Fn(&Fetched<'_>) -> ProcessingTime,
+    ) {
+        self.consume_until(until, process).await
     }
 
     /// Emits `Left` and drops the assignment and the uncommitted offsets.
@@ -129,7 +144,7 @@ impl Member {
         self.host.emit(Event::Left { group: self.config.group.clone() });
         self.needs_join = true;
         self.positions.clear();
-        self.uncommitted.clear();
+        self.uncommitted_offsets.clear();
     }
 
     /// Handles an error code from the coordinator.
@@ -137,13 +152,13 @@ impl Member {
         match code {
             0 => {}
             // The coordinator is loading, is unavailable or has moved.
-            14..=16 => self.coordinator = None,
+            14..=16 => self.coordinator_channel = None,
             // The group is rebalancing. Keep the current assignment until the member has rejoined.
             27 => self.needs_join = true,
             // The generation is outdated, or the member is unknown or fenced.
             22 | 25 | 82 => {
                 if code != 22 {
-                    self.identity = Identity::default();
+                    self.identity = MemberIdAndGeneration::default();
                 }
                 self.reset_membership();
             }
@@ -155,26 +170,26 @@ impl Member {
     async fn call_coordinator<T, F: Future<Output = io::Result<T>>>(
         &mut self,
         timeout: Duration,
-        send: impl FnOnce(Channel) -> F,
+        send: impl FnOnce(BrokerChannel) -> F,
     ) -> Option<T> {
-        if self.coordinator.as_ref().is_none_or(Channel::is_closed) {
-            self.coordinator = None;
-            let addr = self.cluster.coordinator(&self.config.group).await?;
-            self.coordinator = Some(self.connect(&addr).await?);
+        if self.coordinator_channel.as_ref().is_none_or(BrokerChannel::is_closed) {
+            self.coordinator_channel = None;
+            let addr = self.cluster.find_coordinator(&self.config.group).await?;
+            self.coordinator_channel = Some(self.connect(&addr).await?);
         }
-        let channel = self.coordinator.clone()?;
-        let response = self.host.clock().within(timeout, send(channel)).await;
+        let channel = self.coordinator_channel.clone()?;
+        let response = self.host.clock().timeout(timeout, send(channel)).await;
         let response = response.and_then(Result::ok);
         if response.is_none() {
-            self.coordinator = None;
+            self.coordinator_channel = None;
         }
         response
     }
 
-    async fn connect(&self, to: &Addr) -> Option<Channel> {
+    async fn connect(&self, to: &Addr) -> Option<BrokerChannel> {
         let host = &self.host;
         let thread = &self.thread;
-        Channel::connect(host, thread, to, host.name(), CONNECT_TIMEOUT).await.ok()
+        BrokerChannel::connect(host, thread, to, host.name(), CONNECT_TIMEOUT).await.ok()
     }
 
     /// Joins the next generation and receives an assignment. Returns `None` on failure.
@@ -184,18 +199,18 @@ impl Member {
             self.positions.clear();
         }
         let config = self.config.clone();
-        let id = self.identity.id.clone();
+        let id = self.identity.member_id.clone();
         let owned: Vec<PartitionId> = self.positions.keys().cloned().collect();
         self.host.emit(Event::Joins { group: config.group.clone() });
         let timeout = config.rebalance + config.patience.request_timeout;
         let joined = self
-            .call_coordinator(timeout, |channel| groups::join(channel, &config, &id, &owned))
+            .call_coordinator(timeout, |channel| groups::join_group(channel, &config, &id, &owned))
             .await?;
         let joined = match joined {
             Ok(joined) => joined,
             // MEMBER_ID_REQUIRED: rejoin with the id that the coordinator assigned.
             Err((79, id)) => {
-                self.identity.id = id;
+                self.identity.member_id = id;
                 return Some(());
             }
             Err((code, _)) => {
@@ -208,9 +223,9 @@ impl Member {
         let generation = self.identity.generation;
         self.host.emit(Event::Joined { group, generation, member: self.name() });
         let assignments = match joined.subscriptions {
-            Some(subscriptions) => super::assign::assign(
+            Some(subscriptions) => super::assign::assign_partitions(
                 &subscriptions,
-                &self.partitions(&subscriptions),
+                &self.subscribed_partitions(&subscriptions),
                 config.cooperative,
             ),
             None => BTreeMap::new(),
@@ -218,7 +233,7 @@ impl Member {
         let identity = self.identity.clone();
         let assignment = self
             .call_coordinator(timeout, |channel| {
-                groups::sync(channel, &config, &identity, assignments)
+                groups::sync_group(channel, &config, &identity, assignments)
             })
             .await?;
         match assignment {
@@ -231,7 +246,10 @@ impl Member {
     }
 
     /// Returns all partitions of the subscribed topics.
-    fn partitions(&self, subscriptions: &[super::assign::Subscription]) -> BTreeSet<PartitionId> {
+    fn subscribed_partitions(
+        &self,
+        subscriptions: &[super::assign::Subscription],
+    ) -> BTreeSet<PartitionId> {
         let topics: BTreeSet<&Arc<str>> =
             subscriptions.iter().flat_map(|subscription| &subscription.topics).collect();
         let all = topics.into_iter().flat_map(|topic| {
@@ -252,7 +270,7 @@ impl Member {
             self.commit().await;
             for place in &revoked {
                 self.positions.remove(place);
-                self.uncommitted.remove(place);
+                self.uncommitted_offsets.remove(place);
             }
             self.needs_join = true;
         }
@@ -264,7 +282,7 @@ impl Member {
         });
         // Other members may have advanced past offsets that were processed in an earlier
         // generation.
-        self.uncommitted.retain(|place, _| assignment.contains(place));
+        self.uncommitted_offsets.retain(|place, _| assignment.contains(place));
         for place in assignment {
             self.positions.entry(place).or_insert(None);
         }
@@ -287,7 +305,7 @@ impl Member {
         let partitions = new.clone();
         let response = self.call_coordinator(timeout, |channel| {
             let group = group.clone();
-            async move { groups::fetch_offsets(channel, &group, &partitions).await }
+            async move { groups::fetch_committed_offsets(channel, &group, &partitions).await }
         });
         let Some(response) = response.await else { return false };
         for (place, code, offset) in response {
@@ -297,7 +315,8 @@ impl Member {
             }
             let group = group.clone();
             self.host.emit(Event::Found { place: place.clone(), group, offset });
-            let next = if offset >= 0 { Some(offset) } else { self.reset_offset(&place).await };
+            let next =
+                if offset >= 0 { Some(offset) } else { self.auto_reset_offset(&place).await };
             if let Some(known) = self.positions.get_mut(&place) {
                 *known = next;
             }
@@ -307,34 +326,39 @@ impl Member {
 
     /// Returns the offset to start from if none was committed, or if the committed one is out of
     /// range.
-    async fn reset_offset(&mut self, place: &PartitionId) -> Option<i64> {
+    async fn auto_reset_offset(&mut self, place: &PartitionId) -> Option<i64> {
         let time = match self.config.begin {
-            Begin::At(offset) => return Some(offset),
-            Begin::Start => requests::EARLIEST,
-            Begin::End => requests::LATEST,
+            StartPosition::At(offset) => return Some(offset),
+            StartPosition::Start => requests::EARLIEST_TIMESTAMP,
+            StartPosition::End => requests::LATEST_TIMESTAMP,
         };
         let channel = self.leader_channel(self.cluster.leader(place)?).await?;
         let request = requests::list_offsets(channel, vec![(place.clone(), time)]);
         let response =
-            self.host.clock().within(self.config.patience.request_timeout, request).await?.ok()?;
+            self.host.clock().timeout(self.config.patience.request_timeout, request).await?.ok()?;
         response.first().filter(|(_, code, _)| *code == 0).map(|(_, _, offset)| *offset)
     }
 
-    async fn leader_channel(&mut self, node: i32) -> Option<Channel> {
-        if let Some(channel) = self.leaders.get(&node).filter(|channel| !channel.is_closed()) {
+    async fn leader_channel(&mut self, node: i32) -> Option<BrokerChannel> {
+        if let Some(channel) =
+            self.leader_channels.get(&node).filter(|channel| !channel.is_closed())
+        {
             return Some(channel.clone());
         }
         let channel = self.cluster.connect(&self.thread, node).await.ok();
         match &channel {
-            Some(channel) => drop(self.leaders.insert(node, channel.clone())),
-            None => self.cluster.refresh(),
+            Some(channel) => drop(self.leader_channels.insert(node, channel.clone())),
+            None => self.cluster.request_refresh(),
         }
         channel
     }
 
     /// Fetches from one of the leaders and processes the records. Returns `false` if nothing could
     /// be fetched.
-    async fn read(&mut self, process: &impl Fn(&Fetched<'_>) -> ProcessingTime) -> bool {
+    async fn fetch_and_process(
+        &mut self,
+        process: &impl Fn(&Fetched<'_>) -> ProcessingTime,
+    ) -> bool {
         if self.positions.is_empty() || !self.init_positions().await {
             return false;
         }
@@ -344,7 +368,7 @@ impl Member {
                 (Some(leader), Some(next)) => {
                     by_leader.entry(leader).or_default().push((place.clone(), *next));
                 }
-                _ => self.cluster.refresh(),
+                _ => self.cluster.request_refresh(),
             }
         }
         self.fetch_count += 1;
@@ -354,15 +378,15 @@ impl Member {
         let options = self.config.patience;
         let timeout = options.wait + options.request_timeout;
         let fetched = requests::fetch(channel, from.clone(), options);
-        let Some(Ok(parts)) = self.host.clock().within(timeout, fetched).await else {
-            self.leaders.remove(&node);
-            self.cluster.refresh();
+        let Some(Ok(parts)) = self.host.clock().timeout(timeout, fetched).await else {
+            self.leader_channels.remove(&node);
+            self.cluster.request_refresh();
             return false;
         };
         for (place, part) in parts {
             let Some((_, next)) = from.iter().find(|(known, _)| *known == place) else { continue };
-            if part.error != 0 {
-                self.handle_fetch_error(&place, part.error).await;
+            if part.error_code != 0 {
+                self.handle_fetch_error(&place, part.error_code).await;
                 continue;
             }
             let processing_time = host::Mutex::new((ProcessingTime::default(), *next));
@@ -370,7 +394,9 @@ impl Member {
                 let first = fetched.records.first().map_or(*next, |(offset, _)| *offset);
                 *processing_time.lock() = (process(&fetched), first);
             };
-            let Some(end) = self.reader.deliver(&place, &part, *next, &sink) else { return false };
+            let Some(end) = self.consumer.deliver_records(&place, &part, *next, &sink) else {
+                return false;
+            };
             let (processing_time, first) = *processing_time.lock();
             if end > *next && !self.process_records(&place, (first, end), processing_time).await {
                 return true;
@@ -381,11 +407,11 @@ impl Member {
 
     /// Handles a fetch error for one partition.
     async fn handle_fetch_error(&mut self, place: &PartitionId, code: i16) {
-        if code != codes::OUT_OF_RANGE {
-            return self.cluster.refresh();
+        if code != codes::OFFSET_OUT_OF_RANGE {
+            return self.cluster.request_refresh();
         }
         // The committed offset is no longer in the log.
-        if let Some(first) = self.reset_offset(place).await {
+        if let Some(first) = self.auto_reset_offset(place).await {
             self.positions.insert(place.clone(), Some(first));
         }
     }
@@ -411,7 +437,7 @@ impl Member {
             end,
         });
         self.positions.insert(place.clone(), Some(end));
-        self.uncommitted.insert(place.clone(), end);
+        self.uncommitted_offsets.insert(place.clone(), end);
         if self.config.commit_every.is_zero() {
             self.commit().await;
         }
@@ -440,14 +466,14 @@ impl Member {
             return;
         }
         self.next_heartbeat = self.now() + self.config.heartbeat;
-        if self.identity.id.is_empty() {
+        if self.identity.member_id.is_empty() {
             return;
         }
         let config = self.config.clone();
         let identity = self.identity.clone();
         let timeout = config.patience.request_timeout;
         let code = self.call_coordinator(timeout, |channel| async move {
-            groups::heartbeat(channel, &config, &identity).await
+            groups::send_heartbeat(channel, &config, &identity).await
         });
         if let Some(code) = code.await {
             self.handle_error_code(code);
@@ -457,7 +483,7 @@ impl Member {
     /// Commits the processed offsets.
     async fn commit(&mut self) {
         let offsets: Vec<(PartitionId, i64)> =
-            std::mem::take(&mut self.uncommitted).into_iter().collect();
+            std::mem::take(&mut self.uncommitted_offsets).into_iter().collect();
         if offsets.is_empty() {
             return;
         }
@@ -475,13 +501,13 @@ impl Member {
         let sent = offsets.clone();
         let request_config = config;
         let response = self.call_coordinator(timeout, |channel| async move {
-            groups::commit(channel, &request_config, &identity, sent).await
+            groups::commit_offsets(channel, &request_config, &identity, sent).await
         });
         let Some(response) = response.await else {
             self.host.emit(Event::CommitRefused { group, generation, code: 0 });
             // Retry these offsets with the next commit.
             for (place, offset) in offsets {
-                self.uncommitted.entry(place).or_insert(offset);
+                self.uncommitted_offsets.entry(place).or_insert(offset);
             }
             return;
         };

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Begin, FetchOptions};
+use super::{FetchOptions, StartPosition};
 
 /// The settings of a consumer group member.
 #[derive(Clone, Debug)]
-pub struct Membership {
+pub struct GroupMemberConfig {
     /// The group id.
     pub group: Arc<str>,
     /// The subscribed topics.
@@ -30,14 +30,14 @@ pub struct Membership {
     /// The commit interval. Zero commits after each processed fetch.
     pub commit_every: Duration,
     /// Where to start if the group has no committed offset.
-    pub begin: Begin,
+    pub begin: StartPosition,
     /// The fetch sizes and timeouts.
     pub patience: FetchOptions,
 }
 
-impl Membership {
+impl GroupMemberConfig {
     /// Kafka's name for the assignment strategy.
-    pub(super) fn protocol(&self) -> &'static str {
+    pub(super) fn assignor_name(&self) -> &'static str {
         if self.cooperative { "cooperative-sticky" } else { "sticky" }
     }
 }

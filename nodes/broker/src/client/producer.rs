@@ -14,32 +14,34 @@ use std::time::Duration;
 use host::{Host, Mutex, Task, Thread};
 use tokio::sync::{Notify, Semaphore, oneshot};
 
-use super::queue::{AttemptResult, NewRecord, PendingBatch, Queues, VALUE_PREFIX_LEN, Wake};
-use super::{Batch, Cluster, Options, Outcome, Witness, link};
+use super::queue::{
+    NewRecord, PendingBatch, ProducerQueues, SendAttemptResult, TaskToWake, VALUE_PREFIX_LEN,
+};
+use super::{BatchInfo, BatchObserver, BatchOutcome, Cluster, ProducerOptions, link};
 use crate::PartitionId;
 
 /// The backoff after a failed request for a producer id.
 const PRODUCER_ID_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A producer. Dropping it cancels its tasks, and unfinished batches never complete.
-pub struct Producer(Arc<Inner>);
+pub struct Producer(Arc<ProducerShared>);
 
 /// Buffer space reserved for one record. It is held until the record's batch completes.
 #[must_use]
-pub struct Room(usize);
+pub struct BufferReservation(usize);
 
 /// The state shared by a producer's tasks.
-pub(crate) struct Inner {
+pub(crate) struct ProducerShared {
     pub(crate) host: Host,
     pub(crate) thread: Thread,
     pub(crate) cluster: Cluster,
-    pub(crate) options: Options,
-    pub(crate) witness: Arc<dyn Witness>,
-    queues: Mutex<Queues>,
+    pub(crate) options: ProducerOptions,
+    pub(crate) observer: Arc<dyn BatchObserver>,
+    queues: Mutex<ProducerQueues>,
     /// The free buffer space, in bytes.
-    buffer_space: Semaphore,
+    free_buffer_bytes: Semaphore,
     /// Wakes the link task of each broker.
-    links: Mutex<BTreeMap<i32, Arc<Notify>>>,
+    link_wakeups: Mutex<BTreeMap<i32, Arc<Notify>>>,
     /// Wakes the metadata task.
     metadata_wakeup: Arc<Notify>,
     /// Notified when a batch completes, to wake `flush`.
@@ -54,21 +56,21 @@ impl Producer {
         host: &Host,
         thread: Thread,
         cluster: &Cluster,
-        options: Options,
-        witness: Arc<dyn Witness>,
+        options: ProducerOptions,
+        observer: Arc<dyn BatchObserver>,
     ) -> Producer {
         let metadata_wakeup = Arc::new(Notify::new());
         cluster.add_listener(&metadata_wakeup);
         let buffer = usize::try_from(options.buffer_memory).unwrap_or(Semaphore::MAX_PERMITS);
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(ProducerShared {
             host: host.clone(),
             thread: thread.clone(),
             cluster: cluster.clone(),
-            queues: Mutex::new(Queues::new(&options)),
-            buffer_space: Semaphore::new(buffer.min(Semaphore::MAX_PERMITS)),
+            queues: Mutex::new(ProducerQueues::new(&options)),
+            free_buffer_bytes: Semaphore::new(buffer.min(Semaphore::MAX_PERMITS)),
             options,
-            witness,
-            links: Mutex::default(),
+            observer,
+            link_wakeups: Mutex::default(),
             metadata_wakeup,
             batch_completed: Notify::new(),
             tasks: Mutex::default(),
@@ -78,22 +80,34 @@ impl Producer {
     }
 
     /// Returns the index that identifies a partition in calls to this producer.
-    pub fn lane(&self, place: &PartitionId) -> usize {
+    pub fn partition_index(&self, place: &PartitionId) -> usize {
         self.0.cluster.track_topic(&place.topic);
-        let lane = self.0.queues().partition_index(place);
+        let lane = self.0.lock_queues().partition_index(place);
         self.0.metadata_wakeup.notify_one();
         lane
     }
 
+    /// The released name of [`Self::partition_index`].
+    #[doc(hidden)]
+    pub fn lane(&self, place: &PartitionId) -> usize {
+        self.partition_index(place)
+    }
+
     /// Waits for `bytes` bytes of buffer space and reserves them.
-    pub async fn room(&self, bytes: u64) -> Room {
+    pub async fn reserve_buffer(&self, bytes: u64) -> BufferReservation {
         let capacity = usize::try_from(self.0.options.buffer_memory).unwrap_or(usize::MAX);
         let bytes =
             usize::try_from(bytes).unwrap_or(usize::MAX).min(capacity).min(u32::MAX as usize);
-        if let Ok(permit) = self.0.buffer_space.acquire_many(bytes as u32).await {
+        if let Ok(permit) = self.0.free_buffer_bytes.acquire_many(bytes as u32).await {
             permit.forget();
         }
-        Room(bytes)
+        BufferReservation(bytes)
+    }
+
+    /// The released name of [`Self::reserve_buffer`].
+    #[doc(hidden)]
+    pub async fn room(&self, bytes: u64) -> BufferReservation {
+        self.reserve_buffer(bytes).await
     }
 
     /// Submits a record with the timestamp `time_ms`, in ms since the Unix epoch. `value` builds
@@ -101,38 +115,58 @@ impl Producer {
     pub fn put<'a>(
         &self,
         lane: usize,
-        room: Room,
+        room: BufferReservation,
         time_ms: i64,
         value: impl Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'a [u8]) + 'a,
     ) {
-        self.0.put(lane, NewRecord { time_ms, reserved_bytes: room.0, value: &value }, None);
+        self.0.enqueue_record(
+            lane,
+            NewRecord { timestamp_ms: time_ms, reserved_bytes: room.0, build_value: &value },
+            None,
+        );
     }
 
     /// Submits a record and returns a receiver for its outcome.
+    pub fn put_with_receiver<'a>(
+        &self,
+        lane: usize,
+        room: BufferReservation,
+        timestamp_ms: i64,
+        value: impl Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'a [u8]) + 'a,
+    ) -> oneshot::Receiver<BatchOutcome> {
+        let (tx, rx) = oneshot::channel();
+        self.0.enqueue_record(
+            lane,
+            NewRecord { timestamp_ms, reserved_bytes: room.0, build_value: &value },
+            Some(tx),
+        );
+        rx
+    }
+
+    /// The released name of [`Self::put_with_receiver`].
+    #[doc(hidden)]
     pub fn put_and_wait<'a>(
         &self,
         lane: usize,
-        room: Room,
-        time_ms: i64,
+        room: BufferReservation,
+        timestamp_ms: i64,
         value: impl Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'a [u8]) + 'a,
-    ) -> oneshot::Receiver<Outcome> {
-        let (tx, rx) = oneshot::channel();
-        self.0.put(lane, NewRecord { time_ms, reserved_bytes: room.0, value: &value }, Some(tx));
-        rx
+    ) -> oneshot::Receiver<BatchOutcome> {
+        self.put_with_receiver(lane, room, timestamp_ms, value)
     }
 
     /// Sends all batches without lingering and waits until every submitted record has completed.
     pub async fn flush(&self) {
-        self.0.queues().flushing = true;
-        self.0.wake_all();
+        self.0.lock_queues().flushing = true;
+        self.0.wake_all_links();
         loop {
             let completed = self.0.batch_completed.notified();
-            if self.0.queues().incomplete == 0 {
+            if self.0.lock_queues().incomplete_batches == 0 {
                 break;
             }
             completed.await;
         }
-        self.0.queues().flushing = false;
+        self.0.lock_queues().flushing = false;
     }
 }
 
@@ -144,8 +178,8 @@ impl Drop for Producer {
     }
 }
 
-impl Inner {
-    pub(crate) fn queues(&self) -> MutexGuard<'_, Queues> {
+impl ProducerShared {
+    pub(crate) fn lock_queues(&self) -> MutexGuard<'_, ProducerQueues> {
         self.queues.lock()
     }
 
@@ -153,30 +187,30 @@ impl Inner {
         self.tasks.lock().push(task);
     }
 
-    fn put(
+    fn enqueue_record(
         self: &Arc<Self>,
         lane: usize,
         record: NewRecord<'_, '_>,
-        waiter: Option<oneshot::Sender<Outcome>>,
+        waiter: Option<oneshot::Sender<BatchOutcome>>,
     ) {
         let now = self.host.now();
-        let mut queues = self.queues();
-        let (pending_batch, wake) = queues.push(lane, now, record);
-        pending_batch.waiters.extend(waiter);
+        let mut queues = self.lock_queues();
+        let (pending_batch, wake) = queues.push_record(lane, now, record);
+        pending_batch.outcome_senders.extend(waiter);
         drop(queues);
         match wake {
-            Wake::NoTask => {}
-            Wake::Leader(node) => self.wake(node),
-            Wake::Metadata => self.wake_metadata_task(),
+            TaskToWake::NoTask => {}
+            TaskToWake::LeaderLink(node) => self.wake_link(node),
+            TaskToWake::Metadata => self.wake_metadata_task(),
         }
     }
 
     /// Wakes the link task for `node`, spawning it if necessary.
-    fn wake(self: &Arc<Self>, node: i32) {
-        let mut links = self.links.lock();
+    fn wake_link(self: &Arc<Self>, node: i32) {
+        let mut links = self.link_wakeups.lock();
         let wake = links.entry(node).or_insert_with(|| {
             let wake = Arc::new(Notify::new());
-            let link = link::run(self.clone(), node, wake.clone());
+            let link = link::run_producer_link(self.clone(), node, wake.clone());
             self.track_task(self.thread.spawn("producer_link", link));
             wake
         });
@@ -188,50 +222,61 @@ impl Inner {
         self.metadata_wakeup.notify_one();
     }
 
-    fn wake_all(&self) {
-        self.links.lock().values().for_each(|link| link.notify_one());
+    fn wake_all_links(&self) {
+        self.link_wakeups.lock().values().for_each(|link| link.notify_one());
     }
 
     /// Handles the result of one attempt to send a batch.
     pub(crate) fn finish_attempt(
         self: &Arc<Self>,
         pending_batch: PendingBatch,
-        result: AttemptResult,
+        result: SendAttemptResult,
     ) {
-        let lane = pending_batch.lane;
-        let mut queues = self.queues();
+        let lane = pending_batch.queue_index;
+        let mut queues = self.lock_queues();
         let completion = queues.finish_attempt(pending_batch, result, self.host.now());
         let leader = queues.leader(lane);
         drop(queues);
         match completion {
             None => {}
-            Some((pending_batch, outcome)) => self.complete(pending_batch, outcome),
+            Some((pending_batch, outcome)) => self.complete_batch(pending_batch, outcome),
         }
         match leader {
             // Another batch of the partition may be waiting for this one, possibly on another link.
-            Some(node) => self.wake(node),
+            Some(node) => self.wake_link(node),
             None => self.wake_metadata_task(),
         }
     }
 
     /// Reports a batch's final outcome and releases its buffer space.
-    pub(crate) fn complete(&self, pending_batch: PendingBatch, outcome: Outcome) {
+    pub(crate) fn complete_batch(&self, pending_batch: PendingBatch, outcome: BatchOutcome) {
         self.with_batch_info(&pending_batch, |batch| match outcome {
-            Outcome::LeftOut => self.witness.skipped(batch),
-            _ => self.witness.ended(batch, outcome),
+            BatchOutcome::LeftOut => self.observer.skipped(batch),
+            _ => self.observer.ended(batch, outcome),
         });
-        for waiter in pending_batch.waiters {
+        for waiter in pending_batch.outcome_senders {
             let _ = waiter.send(outcome);
         }
-        self.buffer_space.add_permits(pending_batch.reserved_bytes);
+        self.free_buffer_bytes.add_permits(pending_batch.reserved_bytes);
         self.batch_completed.notify_waiters();
     }
 
-    /// Calls `f` with the description of a batch that a `Witness` receives.
-    pub(crate) fn with_batch_info(&self, pending_batch: &PendingBatch, f: impl FnOnce(&Batch<'_>)) {
-        let place = self.queues().place(pending_batch.lane).clone();
-        let PendingBatch { number, first, count, since, attempts, .. } = *pending_batch;
-        f(&Batch { place: &place, number, first, count, since, attempts });
+    /// Calls `f` with the description of a batch that a `BatchObserver` receives.
+    pub(crate) fn with_batch_info(
+        &self,
+        pending_batch: &PendingBatch,
+        f: impl FnOnce(&BatchInfo<'_>),
+    ) {
+        let place = self.lock_queues().partition_id(pending_batch.queue_index).clone();
+        let PendingBatch {
+            creation_index: number,
+            first_record_index: first,
+            record_count: count,
+            created_at: since,
+            attempts,
+            ..
+        } = *pending_batch;
+        f(&BatchInfo { place: &place, number, first, count, since, attempts });
     }
 
     /// Tracks leaders, obtains the producer id and expires batches that waited too long for a
@@ -240,19 +285,19 @@ impl Inner {
         let clock = self.host.clock();
         loop {
             let (new_leaders, expired, leaderless, needs_producer_id) = {
-                let mut queues = self.queues();
+                let mut queues = self.lock_queues();
                 let new_leaders = queues.update_leaders(|place| self.cluster.leader(place));
-                let expired = queues.expire(None, clock.now());
-                (new_leaders, expired, queues.leaderless(), queues.needs_producer_id())
+                let expired = queues.take_expired(None, clock.now());
+                (new_leaders, expired, queues.has_leaderless_batches(), queues.needs_producer_id())
             };
             for (pending_batch, outcome) in expired {
-                self.complete(pending_batch, outcome);
+                self.complete_batch(pending_batch, outcome);
             }
             for node in new_leaders {
-                self.wake(node);
+                self.wake_link(node);
             }
             if leaderless {
-                self.cluster.refresh();
+                self.cluster.request_refresh();
             }
             if needs_producer_id {
                 self.clone().init_producer_id().await;
@@ -266,8 +311,8 @@ impl Inner {
     async fn init_producer_id(self: Arc<Self>) {
         match self.cluster.producer_id(self.options.request_timeout).await {
             Ok((producer, epoch)) => {
-                self.queues().set_producer_id(producer, epoch);
-                self.wake_all();
+                self.lock_queues().set_producer_id(producer, epoch);
+                self.wake_all_links();
             }
             Err(_) => self.host.clock().sleep(PRODUCER_ID_BACKOFF).await,
         }

@@ -23,45 +23,45 @@ use bytes::Bytes;
 use host::Mono;
 use tokio::sync::oneshot;
 
-use super::{Options, Outcome, codes};
+use super::{BatchOutcome, ProducerOptions, codes};
 use crate::PartitionId;
-use crate::batch::{Builder, HEADER_LEN};
+use crate::batch::{BatchBuilder, HEADER_LEN};
 
 /// The producer id, epoch and sequence number of an idempotent batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerSequence {
-    pub(crate) producer: i64,
+    pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     /// The sequence number of the first record.
-    pub(crate) sequence: i32,
+    pub(crate) base_sequence: i32,
 }
 
 /// A batch that is queued or in flight.
 #[derive(Default)]
 pub(crate) struct PendingBatch {
-    pub(crate) lane: usize,
+    pub(crate) queue_index: usize,
     /// The batch's index in creation order, across all partitions.
-    pub(crate) number: u64,
+    pub(crate) creation_index: u64,
     /// The index of the first record within its partition.
-    pub(crate) first: u64,
-    pub(crate) count: u64,
+    pub(crate) first_record_index: u64,
+    pub(crate) record_count: u64,
     /// `None` once the batch is sealed.
-    builder: Option<Builder>,
-    sealed: Bytes,
-    pub(crate) identity: Option<ProducerSequence>,
+    builder: Option<BatchBuilder>,
+    sealed_bytes: Bytes,
+    pub(crate) producer_sequence: Option<ProducerSequence>,
     /// An upper bound on the uncompressed wire size.
-    pub(crate) bytes: u64,
+    pub(crate) estimated_bytes: u64,
     /// The buffer space that the records hold, in bytes.
     pub(crate) reserved_bytes: usize,
     /// When the first record was submitted.
-    pub(crate) since: Mono,
+    pub(crate) created_at: Mono,
     /// When the linger time ends or, after an attempt, when the retry backoff ends.
     pub(crate) ready_at: Mono,
-    closed: bool,
+    is_full: bool,
     pub(crate) attempts: u64,
     /// Whether an earlier attempt may have appended the batch to the log.
     pub(crate) maybe_appended: bool,
-    pub(crate) waiters: Vec<oneshot::Sender<Outcome>>,
+    pub(crate) outcome_senders: Vec<oneshot::Sender<BatchOutcome>>,
 }
 
 /// The batches dequeued for one request.
@@ -75,16 +75,17 @@ pub(crate) struct ReadyBatches {
 impl PendingBatch {
     /// Whether more records may be added.
     fn accepts_records(&self) -> bool {
-        self.attempts == 0 && !self.closed
+        self.attempts == 0 && !self.is_full
     }
 
     /// Returns the encoded batch, which is identical for every attempt.
     pub(crate) fn seal(&mut self) -> Bytes {
         if let Some(builder) = self.builder.take() {
-            let identity = self.identity.map(|n| (n.producer, n.epoch, n.sequence));
-            self.sealed = builder.finish(identity);
+            let identity =
+                self.producer_sequence.map(|n| (n.producer_id, n.epoch, n.base_sequence));
+            self.sealed_bytes = builder.finish(identity);
         }
-        self.sealed.clone()
+        self.sealed_bytes.clone()
     }
 
     /// Whether the batch has already been encoded.
@@ -99,16 +100,16 @@ pub(crate) const VALUE_PREFIX_LEN: usize = 16;
 /// A record that is being submitted.
 pub(crate) struct NewRecord<'a, 'b> {
     /// Milliseconds since 1970.
-    pub(crate) time_ms: i64,
+    pub(crate) timestamp_ms: i64,
     /// The buffer space reserved for the record, in bytes.
     pub(crate) reserved_bytes: usize,
     /// Builds the value, as a prefix and a body, from the record's index in its partition.
-    pub(crate) value: &'a dyn Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'b [u8]),
+    pub(crate) build_value: &'a dyn Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'b [u8]),
 }
 
 /// The result of one attempt to send a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AttemptResult {
+pub(crate) enum SendAttemptResult {
     Stored {
         /// The base offset; -1 if the broker did not report one.
         offset: i64,
@@ -117,85 +118,85 @@ pub(crate) enum AttemptResult {
         code: i16,
     },
     /// The request was sent, but no response arrived.
-    Lost,
+    NoResponse,
     /// The delivery timeout expired while the batch was in flight.
     Expired,
 }
 
 /// A completed batch and its outcome, or `None` if the batch is queued for a retry.
-pub(crate) type Completion = Option<(PendingBatch, Outcome)>;
+pub(crate) type BatchCompletion = Option<(PendingBatch, BatchOutcome)>;
 
 struct PartitionQueue {
-    place: PartitionId,
+    partition: PartitionId,
     leader: Option<i32>,
     /// The number of records submitted so far.
-    submitted: u64,
-    queue: VecDeque<PendingBatch>,
+    submitted_records: u64,
+    batches: VecDeque<PendingBatch>,
     /// The numbers of the in-flight batches, in ascending order.
     in_flight: Vec<u64>,
     /// The producer id and epoch for the next batch.
-    id_and_epoch: Option<(i64, i16)>,
-    sequence: i32,
+    producer_id_and_epoch: Option<(i64, i16)>,
+    next_sequence: i32,
     /// Whether a batch of the current epoch is, or may be, missing from the log.
     needs_epoch_bump: bool,
 }
 
 /// The task to wake after a record is submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wake {
+pub(crate) enum TaskToWake {
     NoTask,
     /// The link task for this broker.
-    Leader(i32),
+    LeaderLink(i32),
     /// The task that looks up leaders.
     Metadata,
 }
 
 /// All batches of a producer.
 #[derive(Default)]
-pub(crate) struct Queues {
-    options: Options,
+pub(crate) struct ProducerQueues {
+    options: ProducerOptions,
     partitions: Vec<PartitionQueue>,
     /// The number of batches created so far.
-    created: u64,
+    created_batches: u64,
     /// The number of batches that have not completed.
-    pub(crate) incomplete: u64,
+    pub(crate) incomplete_batches: u64,
     /// Whether to send batches without lingering.
     pub(crate) flushing: bool,
     /// Whether to retry without backoff.
     pub(crate) skip_backoff: bool,
 }
 
-impl Queues {
-    pub(crate) fn new(options: &Options) -> Queues {
-        Queues { options: options.clone(), ..Queues::default() }
+impl ProducerQueues {
+    pub(crate) fn new(options: &ProducerOptions) -> ProducerQueues {
+        ProducerQueues { options: options.clone(), ..ProducerQueues::default() }
     }
 
     /// Returns the index of a partition's queue, creating the queue if necessary.
     pub(crate) fn partition_index(&mut self, place: &PartitionId) -> usize {
-        if let Some(at) = self.partitions.iter().position(|l| l.place == *place) {
+        if let Some(at) = self.partitions.iter().position(|l| l.partition == *place) {
             return at;
         }
-        let place = place.clone();
-        let queue = VecDeque::new();
+        let partition = place.clone();
+        let batches = VecDeque::new();
         let leader = None;
-        let id_and_epoch = None;
+        let producer_id_and_epoch = None;
         let in_flight = Vec::new();
         let lane = PartitionQueue {
-            place,
+            partition,
             leader,
-            submitted: 0,
-            queue,
+            submitted_records: 0,
+            batches,
             in_flight,
-            id_and_epoch,
-            sequence: 0,
+            producer_id_and_epoch,
+            next_sequence: 0,
             needs_epoch_bump: false,
         };
         self.partitions.push(lane);
         self.partitions.len() - 1
     }
 
-    pub(crate) fn place(&self, lane: usize) -> &PartitionId {
-        &self.partitions[lane].place
+    pub(crate) fn partition_id(&self, lane: usize) -> &PartitionId {
+        &self.partitions[lane].partition
     }
 
     /// Returns the partition's last known leader.
@@ -210,11 +211,11 @@ impl Queues {
     ) -> Vec<i32> {
         let mut new_leaders = Vec::new();
         for lane in &mut self.partitions {
-            let current = leader(&lane.place);
+            let current = leader(&lane.partition);
             let moved = current != lane.leader;
             lane.leader = current;
             if let Some(node) =
-                current.filter(|n| moved && !lane.queue.is_empty() && !new_leaders.contains(n))
+                current.filter(|n| moved && !lane.batches.is_empty() && !new_leaders.contains(n))
             {
                 new_leaders.push(node);
             }
@@ -223,65 +224,66 @@ impl Queues {
     }
 
     /// Whether a partition has queued batches but no known leader.
-    pub(crate) fn leaderless(&self) -> bool {
-        self.partitions.iter().any(|l| l.leader.is_none() && !l.queue.is_empty())
+    pub(crate) fn has_leaderless_batches(&self) -> bool {
+        self.partitions.iter().any(|l| l.leader.is_none() && !l.batches.is_empty())
     }
 
     /// Appends a record to the partition's open batch, or to a new one.
-    pub(crate) fn push(
+    pub(crate) fn push_record(
         &mut self,
         lane: usize,
         now: Mono,
         record: NewRecord<'_, '_>,
-    ) -> (&mut PendingBatch, Wake) {
+    ) -> (&mut PendingBatch, TaskToWake) {
         let at = lane;
         let lane = &mut self.partitions[at];
-        let number = lane.submitted;
-        lane.submitted += 1;
-        let (head, content) = (record.value)(number);
-        let len = Builder::max_record_len(0, VALUE_PREFIX_LEN + content.len());
+        let number = lane.submitted_records;
+        lane.submitted_records += 1;
+        let (head, content) = (record.build_value)(number);
+        let len = BatchBuilder::max_record_len(0, VALUE_PREFIX_LEN + content.len());
         let fits = |p: &PendingBatch| {
-            p.accepts_records() && p.bytes + len as u64 <= self.options.batch_size
+            p.accepts_records() && p.estimated_bytes + len as u64 <= self.options.batch_size
         };
-        let starts_batch = !lane.queue.back().is_some_and(fits);
+        let starts_batch = !lane.batches.back().is_some_and(fits);
         if starts_batch {
-            if let Some(last) = lane.queue.back_mut() {
-                last.closed = true;
+            if let Some(last) = lane.batches.back_mut() {
+                last.is_full = true;
             }
             let capacity =
                 if self.options.linger.is_zero() { len } else { self.options.batch_size as usize };
-            let builder = Builder::new(self.options.codec, capacity.max(len));
+            let builder = BatchBuilder::new(self.options.codec, capacity.max(len));
             let new_batch = PendingBatch {
-                lane: at,
-                number: self.created,
-                first: number,
+                queue_index: at,
+                creation_index: self.created_batches,
+                first_record_index: number,
                 builder: Some(builder),
-                bytes: HEADER_LEN as u64,
-                since: now,
+                estimated_bytes: HEADER_LEN as u64,
+                created_at: now,
                 ready_at: now + self.options.linger,
                 ..PendingBatch::default()
             };
-            lane.queue.push_back(new_batch);
-            self.created += 1;
-            self.incomplete += 1;
+            lane.batches.push_back(new_batch);
+            self.created_batches += 1;
+            self.incomplete_batches += 1;
         }
-        let batch = lane.queue.back_mut().expect("a batch existed or was just created");
+        let batch = lane.batches.back_mut().expect("a batch existed or was just created");
         let builder = batch.builder.as_mut().expect("an open batch has a builder");
-        builder.push(record.time_ms, None, Some(&[&head, content]));
-        batch.count += 1;
-        batch.bytes = builder.len() as u64;
+        builder.push(record.timestamp_ms, None, Some(&[&head, content]));
+        batch.record_count += 1;
+        batch.estimated_bytes = builder.len() as u64;
         batch.reserved_bytes += record.reserved_bytes;
         let max_records = match self.options.batch_records {
             0 => u64::MAX,
             max_records => max_records,
         };
-        let full = batch.count >= max_records || batch.bytes >= self.options.batch_size;
-        let closes = full && !batch.closed;
-        batch.closed |= full;
+        let full =
+            batch.record_count >= max_records || batch.estimated_bytes >= self.options.batch_size;
+        let closes = full && !batch.is_full;
+        batch.is_full |= full;
         let wake = match lane.leader {
-            _ if !starts_batch && !closes => Wake::NoTask,
-            Some(node) => Wake::Leader(node),
-            None => Wake::Metadata,
+            _ if !starts_batch && !closes => TaskToWake::NoTask,
+            Some(node) => TaskToWake::LeaderLink(node),
+            None => TaskToWake::Metadata,
         };
         (batch, wake)
     }
@@ -289,13 +291,13 @@ impl Queues {
     /// Sets the producer id and epoch of every partition that has none.
     pub(crate) fn set_producer_id(&mut self, producer: i64, epoch: i16) {
         for lane in &mut self.partitions {
-            lane.id_and_epoch.get_or_insert((producer, epoch));
+            lane.producer_id_and_epoch.get_or_insert((producer, epoch));
         }
     }
 
     /// Whether the producer is idempotent and a partition has no producer id.
     pub(crate) fn needs_producer_id(&self) -> bool {
-        self.options.idempotent && self.partitions.iter().any(|l| l.id_and_epoch.is_none())
+        self.options.idempotent && self.partitions.iter().any(|l| l.producer_id_and_epoch.is_none())
     }
 
     /// Dequeues the batches to send to `node` now: one per partition, up to the maximum request
@@ -309,29 +311,36 @@ impl Queues {
         let mut taken = ReadyBatches::default();
         let mut bytes = 0;
         for lane in self.partitions.iter_mut().filter(|l| l.leader == Some(node)) {
-            let is_skipped = |p: &PendingBatch| p.attempts == 0 && skips(p.number);
-            while lane.is_ready(now, self.flushing) && lane.queue.front().is_some_and(is_skipped) {
-                self.incomplete -= 1;
-                taken.skipped.extend(lane.queue.pop_front());
+            let is_skipped = |p: &PendingBatch| p.attempts == 0 && skips(p.creation_index);
+            while lane.is_head_ready(now, self.flushing)
+                && lane.batches.front().is_some_and(is_skipped)
+            {
+                self.incomplete_batches -= 1;
+                taken.skipped.extend(lane.batches.pop_front());
             }
-            let Some(head) = lane.queue.front() else { continue };
-            let fits = taken.batches.is_empty() || bytes + head.bytes <= self.options.request_max;
-            let due = lane.is_ready(now, self.flushing);
-            if !due || !fits || (self.options.idempotent && !lane.may_send()) {
+            let Some(head) = lane.batches.front() else { continue };
+            let fits = taken.batches.is_empty()
+                || bytes + head.estimated_bytes <= self.options.request_max;
+            let due = lane.is_head_ready(now, self.flushing);
+            if !due || !fits || (self.options.idempotent && !lane.prepare_to_send()) {
                 continue;
             }
-            let mut batch = lane.queue.pop_front().expect("the queue was checked to be non-empty");
-            if self.options.idempotent && batch.identity.is_none() {
-                let (producer, epoch) =
-                    lane.id_and_epoch.expect("a sendable batch has a producer id");
-                batch.identity =
-                    Some(ProducerSequence { producer, epoch, sequence: lane.sequence });
-                lane.sequence = next_sequence(lane.sequence, batch.count);
+            let mut batch =
+                lane.batches.pop_front().expect("the queue was checked to be non-empty");
+            if self.options.idempotent && batch.producer_sequence.is_none() {
+                let (producer_id, epoch) =
+                    lane.producer_id_and_epoch.expect("a sendable batch has a producer id");
+                batch.producer_sequence = Some(ProducerSequence {
+                    producer_id,
+                    epoch,
+                    base_sequence: lane.next_sequence,
+                });
+                lane.next_sequence = advance_sequence(lane.next_sequence, batch.record_count);
             }
             batch.attempts += 1;
-            let at = lane.in_flight.partition_point(|n| *n < batch.number);
-            lane.in_flight.insert(at, batch.number);
-            bytes += batch.bytes;
+            let at = lane.in_flight.partition_point(|n| *n < batch.creation_index);
+            lane.in_flight.insert(at, batch.creation_index);
+            bytes += batch.estimated_bytes;
             taken.batches.push(batch);
         }
         taken
@@ -340,10 +349,10 @@ impl Queues {
     /// Returns the next timer deadline for the partitions that `node` leads.
     pub(crate) fn next_deadline(&self, node: i32, now: Mono) -> Mono {
         let own = self.partitions.iter().filter(|l| l.leader == Some(node));
-        let times = own.filter_map(|lane| lane.queue.front().map(|head| (lane, head)));
+        let times = own.filter_map(|lane| lane.batches.front().map(|head| (lane, head)));
         let times = times.map(|(lane, head)| {
-            let expires = head.since + self.options.delivery_timeout;
-            match lane.is_ready(now, self.flushing) {
+            let expires = head.created_at + self.options.delivery_timeout;
+            match lane.is_head_ready(now, self.flushing) {
                 // The batch is ready but blocked on something else, so only its expiry needs a
                 // timer.
                 true => expires,
@@ -357,34 +366,34 @@ impl Queues {
     pub(crate) fn finish_attempt(
         &mut self,
         mut batch: PendingBatch,
-        result: AttemptResult,
+        result: SendAttemptResult,
         now: Mono,
-    ) -> Completion {
-        let lane = &mut self.partitions[batch.lane];
-        lane.in_flight.retain(|n| *n != batch.number);
-        let expired = now >= batch.since + self.options.delivery_timeout;
+    ) -> BatchCompletion {
+        let lane = &mut self.partitions[batch.queue_index];
+        lane.in_flight.retain(|n| *n != batch.creation_index);
+        let expired = now >= batch.created_at + self.options.delivery_timeout;
         let code = match result {
-            AttemptResult::Stored { offset } => {
-                return self.complete(batch, Outcome::Acked { offset });
+            SendAttemptResult::Stored { offset } => {
+                return self.complete_batch(batch, BatchOutcome::Acked { offset });
             }
             // The batch is in the leader's log, but may not be replicated. Kafka's own client
             // treats this as a success, and can lose the batch if the leader fails.
-            AttemptResult::Rejected { code: code @ codes::DUPLICATE }
+            SendAttemptResult::Rejected { code: code @ codes::DUPLICATE_SEQUENCE }
                 if self.options.idempotent =>
             {
-                return self.complete(batch, Outcome::Failed { code, unknown: true });
+                return self.complete_batch(batch, BatchOutcome::Failed { code, unknown: true });
             }
-            AttemptResult::Rejected { code } => code,
-            AttemptResult::Lost | AttemptResult::Expired => 0,
+            SendAttemptResult::Rejected { code } => code,
+            SendAttemptResult::NoResponse | SendAttemptResult::Expired => 0,
         };
-        let gap = [codes::OUT_OF_ORDER, codes::UNKNOWN_PRODUCER].contains(&code);
-        let early = gap && lane.has_earlier_batch(batch.number);
-        batch.maybe_appended |= code == 0 || !codes::nothing_appended(code);
+        let gap = [codes::OUT_OF_ORDER_SEQUENCE, codes::UNKNOWN_PRODUCER_ID].contains(&code);
+        let early = gap && lane.has_earlier_batch(batch.creation_index);
+        batch.maybe_appended |= code == 0 || !codes::proves_nothing_appended(code);
         let should_retry = match result {
-            AttemptResult::Expired => false,
-            AttemptResult::Rejected { .. } if early => true,
-            AttemptResult::Rejected { .. } => {
-                codes::retriable(code) && batch.attempts <= self.options.retries
+            SendAttemptResult::Expired => false,
+            SendAttemptResult::Rejected { .. } if early => true,
+            SendAttemptResult::Rejected { .. } => {
+                codes::is_retriable(code) && batch.attempts <= self.options.retries
             }
             _ => batch.attempts <= self.options.retries,
         };
@@ -393,32 +402,40 @@ impl Queues {
             // order.
             let backoff = self.options.backoff(batch.attempts);
             batch.ready_at = if early || self.skip_backoff { now } else { now + backoff };
-            let at = lane.queue.partition_point(|p| p.number < batch.number);
-            lane.queue.insert(at, batch);
+            let at = lane.batches.partition_point(|p| p.creation_index < batch.creation_index);
+            lane.batches.insert(at, batch);
             return None;
         }
-        lane.needs_epoch_bump |= batch.identity.is_some();
+        lane.needs_epoch_bump |= batch.producer_sequence.is_some();
         let unknown = batch.maybe_appended || codes::invalidates_producer_epoch(code);
-        self.complete(batch, Outcome::Failed { code, unknown })
+        self.complete_batch(batch, BatchOutcome::Failed { code, unknown })
     }
 
-    fn complete(&mut self, batch: PendingBatch, outcome: Outcome) -> Completion {
-        self.incomplete -= 1;
+    fn complete_batch(&mut self, batch: PendingBatch, outcome: BatchOutcome) -> BatchCompletion {
+        self.incomplete_batches -= 1;
         Some((batch, outcome))
     }
 
     /// Removes the queued batches that have exceeded the delivery timeout, from the partitions that
     /// `node` leads or, with `None`, from those without a leader.
-    pub(crate) fn expire(&mut self, node: Option<i32>, now: Mono) -> Vec<(PendingBatch, Outcome)> {
+    pub(crate) fn take_expired(
+        &mut self,
+        node: Option<i32>,
+        now: Mono,
+    ) -> Vec<(PendingBatch, BatchOutcome)> {
         let mut out = Vec::new();
         for lane in self.partitions.iter_mut().filter(|l| l.leader == node) {
-            while lane.queue.front().is_some_and(|p| now >= p.since + self.options.delivery_timeout)
+            while lane
+                .batches
+                .front()
+                .is_some_and(|p| now >= p.created_at + self.options.delivery_timeout)
             {
-                let batch = lane.queue.pop_front().expect("the queue was checked to be non-empty");
-                lane.needs_epoch_bump |= batch.identity.is_some();
-                self.incomplete -= 1;
+                let batch =
+                    lane.batches.pop_front().expect("the queue was checked to be non-empty");
+                lane.needs_epoch_bump |= batch.producer_sequence.is_some();
+                self.incomplete_batches -= 1;
                 let unknown = batch.maybe_appended;
-                out.push((batch, Outcome::Failed { code: 0, unknown }));
+                out.push((batch, BatchOutcome::Failed { code: 0, unknown }));
             }
         }
         out
@@ -427,38 +444,38 @@ impl Queues {
 
 impl PartitionQueue {
     /// Whether the batch at the head of the queue is ready to send.
-    fn is_ready(&self, now: Mono, flushing: bool) -> bool {
+    fn is_head_ready(&self, now: Mono, flushing: bool) -> bool {
         let skips_linger =
-            |p: &PendingBatch| p.attempts == 0 && (p.closed || self.queue.len() > 1 || flushing);
-        self.queue.front().is_some_and(|head| skips_linger(head) || now >= head.ready_at)
+            |p: &PendingBatch| p.attempts == 0 && (p.is_full || self.batches.len() > 1 || flushing);
+        self.batches.front().is_some_and(|head| skips_linger(head) || now >= head.ready_at)
     }
 
     fn has_earlier_batch(&self, number: u64) -> bool {
-        let waiting = self.queue.front().is_some_and(|p| p.number < number);
+        let waiting = self.batches.front().is_some_and(|p| p.creation_index < number);
         waiting || self.in_flight.first().is_some_and(|n| *n < number)
     }
 
     /// Returns whether the head batch may be sent alongside the in-flight ones. Bumps the producer
     /// epoch if a bump is pending and nothing is in flight.
-    fn may_send(&mut self) -> bool {
-        let Some(head) = self.queue.front() else { return false };
-        if head.identity.is_some() {
-            return self.in_flight.first().is_none_or(|n| *n > head.number);
+    fn prepare_to_send(&mut self) -> bool {
+        let Some(head) = self.batches.front() else { return false };
+        if head.producer_sequence.is_some() {
+            return self.in_flight.first().is_none_or(|n| *n > head.creation_index);
         }
         if self.needs_epoch_bump && self.in_flight.is_empty() {
             self.needs_epoch_bump = false;
-            self.sequence = 0;
+            self.next_sequence = 0;
             // If the epoch overflows, a new producer id is needed.
-            self.id_and_epoch = self
-                .id_and_epoch
+            self.producer_id_and_epoch = self
+                .producer_id_and_epoch
                 .and_then(|(producer, epoch)| Some((producer, epoch.checked_add(1)?)));
         }
-        !self.needs_epoch_bump && self.id_and_epoch.is_some()
+        !self.needs_epoch_bump && self.producer_id_and_epoch.is_some()
     }
 }
 
 /// Returns the sequence number after `count` records, wrapping around to 0.
-fn next_sequence(sequence: i32, count: u64) -> i32 {
+fn advance_sequence(sequence: i32, count: u64) -> i32 {
     ((sequence as u64 + count) % (1 << 31)) as i32
 }
 

@@ -23,15 +23,16 @@ use kafka_protocol::messages::{BrokerId, ProducerId};
 
 use super::FetchOptions;
 use crate::PartitionId;
-use crate::channel::Channel;
+use crate::channel::BrokerChannel;
 use crate::wire::{
-    FetchedPartition, ProducedTopic, ZeroCopyFetch, ZeroCopyProduce, text, topic_name,
+    FetchedPartition, ProduceTopicBatches, ZeroCopyFetchRequest, ZeroCopyProduceRequest, str_bytes,
+    topic_name,
 };
 
 /// Per-partition results: partition, error code and offset.
-pub(crate) type Offsets = Vec<(PartitionId, i16, i64)>;
+pub(crate) type PartitionOffsetResults = Vec<(PartitionId, i16, i64)>;
 
-pub(super) fn ms(d: Duration) -> i32 {
+pub(super) fn to_millis_i32(d: Duration) -> i32 {
     i32::try_from(d.as_millis()).unwrap_or(i32::MAX)
 }
 
@@ -39,7 +40,9 @@ pub(super) fn ms(d: Duration) -> i32 {
 type TopicItems<T> = (Arc<str>, Vec<(i32, T)>);
 
 /// Groups per-partition items by topic. Items of the same topic need not be adjacent.
-pub(super) fn by_topic<T>(all: impl IntoIterator<Item = (PartitionId, T)>) -> Vec<TopicItems<T>> {
+pub(super) fn group_by_topic<T>(
+    all: impl IntoIterator<Item = (PartitionId, T)>,
+) -> Vec<TopicItems<T>> {
     let mut topics: Vec<TopicItems<T>> = Vec::new();
     for (place, item) in all {
         let entry = (place.partition as i32, item);
@@ -52,7 +55,7 @@ pub(super) fn by_topic<T>(all: impl IntoIterator<Item = (PartitionId, T)>) -> Ve
 }
 
 /// Pairs each per-partition item of a topic's response with its partition.
-pub(super) fn with_partitions<T, I: Fn(&T) -> i32>(
+pub(super) fn with_partition_ids<T, I: Fn(&T) -> i32>(
     topic: &str,
     all: Vec<T>,
     index: I,
@@ -66,19 +69,20 @@ fn produce_request(
     acks: i16,
     timeout: Duration,
     batches: Vec<(PartitionId, Bytes)>,
-) -> ZeroCopyProduce {
-    let topics = by_topic(batches).into_iter();
-    let topics = topics.map(|(name, partitions)| ProducedTopic { name: text(&name), partitions });
-    ZeroCopyProduce { acks, timeout_ms: ms(timeout), topics: topics.collect() }
+) -> ZeroCopyProduceRequest {
+    let topics = group_by_topic(batches).into_iter();
+    let topics =
+        topics.map(|(name, partitions)| ProduceTopicBatches { name: str_bytes(&name), partitions });
+    ZeroCopyProduceRequest { acks, timeout_ms: to_millis_i32(timeout), topics: topics.collect() }
 }
 
 /// Sends one batch per partition and returns the result for each partition in the response.
 pub(crate) fn produce(
-    channel: &Channel,
+    channel: &BrokerChannel,
     acks: i16,
     timeout: Duration,
     batches: Vec<(PartitionId, Bytes)>,
-) -> impl Future<Output = io::Result<Offsets>> + Send + use<> {
+) -> impl Future<Output = io::Result<PartitionOffsetResults>> + Send + use<> {
     let channel = channel.clone();
     let request = produce_request(acks, timeout, batches);
     async move {
@@ -86,14 +90,14 @@ pub(crate) fn produce(
         drop(channel);
         let topics = response.responses.into_iter();
         let stored =
-            topics.flat_map(|t| with_partitions(&t.name, t.partition_responses, |p| p.index));
+            topics.flat_map(|t| with_partition_ids(&t.name, t.partition_responses, |p| p.index));
         Ok(stored.map(|(place, p)| (place, p.error_code, p.base_offset)).collect())
     }
 }
 
 /// Sends batches with acks = 0, which gets no response.
 pub(crate) async fn produce_without_acks(
-    channel: &Channel,
+    channel: &BrokerChannel,
     batches: Vec<(PartitionId, Bytes)>,
 ) -> io::Result<()> {
     channel.send_one_way(9, &produce_request(0, Duration::ZERO, batches)).await
@@ -108,8 +112,8 @@ pub(crate) struct ClusterMetadata {
 }
 
 /// Requests the brokers and the partition leaders of `topics`.
-pub(crate) async fn metadata(
-    channel: Channel,
+pub(crate) async fn request_metadata(
+    channel: BrokerChannel,
     topics: Vec<Arc<str>>,
 ) -> io::Result<ClusterMetadata> {
     let named =
@@ -142,8 +146,8 @@ fn parse_metadata(response: MetadataResponse, topics: &[Arc<str>]) -> ClusterMet
 }
 
 /// Creates a topic and returns Kafka's error code.
-pub(crate) async fn create(
-    channel: Channel,
+pub(crate) async fn create_topic(
+    channel: BrokerChannel,
     topic: &str,
     partitions: u32,
     replicas: i16,
@@ -153,15 +157,18 @@ pub(crate) async fn create(
         .with_name(topic_name(topic))
         .with_num_partitions(partitions as i32)
         .with_replication_factor(replicas);
-    let request =
-        CreateTopicsRequest::default().with_topics(vec![new_topic]).with_timeout_ms(ms(within));
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![new_topic])
+        .with_timeout_ms(to_millis_i32(within));
     let response = channel.call(4, &request).await?;
     let code = response.topics.first().map(|t| t.error_code);
     code.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 /// Requests a producer id and epoch. The inner error is Kafka's error code.
-pub(crate) async fn producer_id(channel: Channel) -> io::Result<Result<(i64, i16), i16>> {
+pub(crate) async fn init_producer_id(
+    channel: BrokerChannel,
+) -> io::Result<Result<(i64, i16), i16>> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(0)
@@ -175,16 +182,16 @@ pub(crate) async fn producer_id(channel: Channel) -> io::Result<Result<(i64, i16
 }
 
 /// The special ListOffsets timestamps for the log start offset and the end offset.
-pub(crate) const EARLIEST: i64 = -2;
-pub(crate) const LATEST: i64 = -1;
+pub(crate) const EARLIEST_TIMESTAMP: i64 = -2;
+pub(crate) const LATEST_TIMESTAMP: i64 = -1;
 
-/// Looks up offsets by timestamp, `EARLIEST` or `LATEST`. Returns the partition, error code and
+/// Looks up offsets by timestamp, `EARLIEST_TIMESTAMP` or `LATEST_TIMESTAMP`. Returns the partition, error code and
 /// offset for each.
 pub(crate) async fn list_offsets(
-    channel: Channel,
+    channel: BrokerChannel,
     wanted: Vec<(PartitionId, i64)>,
-) -> io::Result<Offsets> {
-    let topics = by_topic(wanted).into_iter().map(|(name, partitions)| {
+) -> io::Result<PartitionOffsetResults> {
+    let topics = group_by_topic(wanted).into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(index, time)| {
             ListOffsetsPartition::default()
                 .with_partition_index(index)
@@ -199,18 +206,19 @@ pub(crate) async fn list_offsets(
         ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
     let response = channel.call(6, &request).await?;
     let topics = response.topics.into_iter();
-    let found = topics.flat_map(|t| with_partitions(&t.name, t.partitions, |p| p.partition_index));
+    let found =
+        topics.flat_map(|t| with_partition_ids(&t.name, t.partitions, |p| p.partition_index));
     Ok(found.map(|(place, p)| (place, p.error_code, p.offset)).collect())
 }
 
 /// Fetches each partition from the given offset.
 pub(crate) async fn fetch(
-    channel: Channel,
+    channel: BrokerChannel,
     from: Vec<(PartitionId, i64)>,
     options: FetchOptions,
 ) -> io::Result<Vec<(PartitionId, FetchedPartition)>> {
     let bytes = |n: u64| i32::try_from(n).unwrap_or(i32::MAX);
-    let topics = by_topic(from).into_iter().map(|(name, partitions)| {
+    let topics = group_by_topic(from).into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(index, offset)| {
             FetchPartition::default()
                 .with_partition(index)
@@ -224,19 +232,21 @@ pub(crate) async fn fetch(
     });
     let request = FetchRequest::default()
         .with_replica_id(BrokerId(-1))
-        .with_max_wait_ms(ms(options.wait))
+        .with_max_wait_ms(to_millis_i32(options.wait))
         .with_min_bytes(bytes(options.min_bytes))
         .with_max_bytes(bytes(options.max_bytes))
         .with_session_id(0)
         .with_session_epoch(-1)
         .with_topics(topics.collect());
-    let response = channel.call(12, &ZeroCopyFetch(request)).await?;
-    if response.error != 0 {
+    let response = channel.call(12, &ZeroCopyFetchRequest(request)).await?;
+    if response.error_code != 0 {
         return Err(io::Error::other(format!(
             "the broker rejected the fetch with error code {}",
-            response.error
+            response.error_code
         )));
     }
     let topics = response.topics.into_iter();
-    Ok(topics.flat_map(|t| with_partitions(&t.name, t.partitions, |part| part.partition)).collect())
+    Ok(topics
+        .flat_map(|t| with_partition_ids(&t.name, t.partitions, |part| part.partition))
+        .collect())
 }

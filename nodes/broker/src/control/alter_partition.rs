@@ -11,16 +11,16 @@ use kafka_protocol::messages::AlterPartitionRequest;
 use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
 use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionResult;
 
-use super::Control;
+use super::ControlPlane;
 use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
-use super::topics::topic_id;
+use super::topics::topic_uuid;
 use crate::place::PartitionId;
 
 /// The Kafka error code with which the controller rejected an AlterPartition request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AlterError(pub(crate) i16);
+pub(crate) struct AlterPartitionError(pub(crate) i16);
 
-impl Control {
+impl ControlPlane {
     /// Requests a new ISR for a partition that this broker leads. Returns the resulting ISR and
     /// partition epoch. Waits indefinitely if there is no controller.
     pub(crate) async fn alter_partition(
@@ -29,24 +29,24 @@ impl Control {
         leader_epoch: i32,
         partition_epoch: i32,
         isr: &[i32],
-    ) -> Result<(Vec<i32>, i32), AlterError> {
+    ) -> Result<(Vec<i32>, i32), AlterPartitionError> {
         let change = PartitionData::default()
             .with_partition_index(place.partition as i32)
             .with_leader_epoch(leader_epoch)
             .with_partition_epoch(partition_epoch)
             .with_new_isr(isr.iter().map(|replica| (*replica).into()).collect());
         let mut granted = self.send_alter_partition(vec![(place.clone(), change)]).await?;
-        let unknown = AlterError(ResponseError::UnknownServerError.code());
+        let unknown = AlterPartitionError(ResponseError::UnknownServerError.code());
         let granted = granted.pop().ok_or(unknown)?;
         Ok((granted.isr.into_iter().map(|replica| replica.0).collect(), granted.partition_epoch))
     }
 
     /// Durably records lower bounds for these high watermarks in the metadata log. Waits
     /// indefinitely if there is no controller.
-    pub(crate) async fn log_watermarks(
+    pub(crate) async fn persist_watermarks(
         &self,
         watermarks: &[(PartitionId, i64)],
-    ) -> Result<(), AlterError> {
+    ) -> Result<(), AlterPartitionError> {
         let to_change = |(place, end): &(PartitionId, i64)| {
             let end = Bytes::copy_from_slice(&end.to_be_bytes());
             let change = PartitionData::default()
@@ -62,14 +62,15 @@ impl Control {
     async fn send_alter_partition(
         &self,
         changes: Vec<(PartitionId, PartitionData)>,
-    ) -> Result<Vec<PartitionResult>, AlterError> {
+    ) -> Result<Vec<PartitionResult>, AlterPartitionError> {
         let mut request = AlterPartitionRequest::default()
-            .with_broker_id(self.me.into())
-            .with_broker_epoch(self.epoch());
+            .with_broker_id(self.broker_id.into())
+            .with_broker_epoch(self.broker_epoch());
         for (place, change) in changes {
-            let unknown = AlterError(ResponseError::UnknownTopicOrPartition.code());
-            let topic = self.metadata.with(|image| image.topics.get(&place.topic).map(|t| t.id));
-            let id = topic_id(topic.ok_or(unknown)?);
+            let unknown = AlterPartitionError(ResponseError::UnknownTopicOrPartition.code());
+            let topic =
+                self.metadata.with_image(|image| image.topics.get(&place.topic).map(|t| t.id));
+            let id = topic_uuid(topic.ok_or(unknown)?);
             match request.topics.last_mut() {
                 Some(last) if last.topic_id == id => last.partitions.push(change),
                 _ => {
@@ -81,13 +82,13 @@ impl Control {
         let ControllerResponse::AlterPartition(response) =
             self.send_to_controller(ControllerRequest::AlterPartition(request)).await
         else {
-            return Err(AlterError(ResponseError::UnknownServerError.code()));
+            return Err(AlterPartitionError(ResponseError::UnknownServerError.code()));
         };
         let granted: Vec<PartitionResult> =
             response.topics.into_iter().flat_map(|topic| topic.partitions).collect();
         let codes = granted.iter().map(|granted| granted.error_code);
         match std::iter::once(response.error_code).chain(codes).find(|code| *code != 0) {
-            Some(code) => Err(AlterError(code)),
+            Some(code) => Err(AlterPartitionError(code)),
             None => Ok(granted),
         }
     }

@@ -8,7 +8,7 @@ use host::settings::Settings;
 use host::unit::Size;
 
 use super::settings::TOPIC_SETTINGS;
-use crate::config::Own;
+use crate::config::BrokerSettings;
 
 /// The type of a config value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +22,13 @@ pub(crate) enum ConfigType {
 
 impl ConfigType {
     /// Returns the smallest integer type that holds `max`.
-    pub(crate) fn for_max(max: i64) -> ConfigType {
+    pub(crate) fn integer_for_max(max: i64) -> ConfigType {
         if i32::try_from(max).is_ok() { ConfigType::Int } else { ConfigType::Long }
     }
 }
 
 /// A broker setting as reported by DescribeConfigs.
-pub(crate) struct BrokerSetting {
+pub(crate) struct ReportedSetting {
     pub(crate) name: &'static str,
     pub(crate) config_type: ConfigType,
     pub(crate) value: String,
@@ -38,65 +38,65 @@ pub(crate) struct BrokerSetting {
 }
 
 /// Formats a value as it appears in a Kafka configuration.
-trait AsKafka {
+trait KafkaConfigValue {
     const CONFIG_TYPE: ConfigType;
-    fn text(&self) -> String;
+    fn to_config_string(&self) -> String;
 }
 
-impl AsKafka for u64 {
+impl KafkaConfigValue for u64 {
     const CONFIG_TYPE: ConfigType = ConfigType::Int;
-    fn text(&self) -> String {
+    fn to_config_string(&self) -> String {
         self.to_string()
     }
 }
 
-impl AsKafka for bool {
+impl KafkaConfigValue for bool {
     const CONFIG_TYPE: ConfigType = ConfigType::Boolean;
-    fn text(&self) -> String {
+    fn to_config_string(&self) -> String {
         self.to_string()
     }
 }
 
-impl AsKafka for Duration {
+impl KafkaConfigValue for Duration {
     const CONFIG_TYPE: ConfigType = ConfigType::Long;
-    fn text(&self) -> String {
+    fn to_config_string(&self) -> String {
         self.as_millis().to_string()
     }
 }
 
-impl AsKafka for Size {
+impl KafkaConfigValue for Size {
     const CONFIG_TYPE: ConfigType = ConfigType::Int;
-    fn text(&self) -> String {
+    fn to_config_string(&self) -> String {
         self.0.to_string()
     }
 }
 
-fn describe<T: AsKafka>(
+fn describe_setting<T: KafkaConfigValue>(
     name: &'static str,
     field_name: &str,
     value: &T,
     default: &T,
-) -> BrokerSetting {
-    let doc = Own::fields().into_iter().find(|field| field.name == field_name);
+) -> ReportedSetting {
+    let doc = BrokerSettings::fields().into_iter().find(|field| field.name == field_name);
     let doc = doc.map_or("", |field| field.about);
-    BrokerSetting {
+    ReportedSetting {
         name,
         config_type: T::CONFIG_TYPE,
-        value: value.text(),
-        default: default.text(),
+        value: value.to_config_string(),
+        default: default.to_config_string(),
         doc,
     }
 }
 
 macro_rules! kafka_settings {
     ($config:ident $default:ident: $($name:literal $field:ident;)+) => {
-        vec![$(describe($name, stringify!($field), &$config.$field, &$default.$field)),+]
+        vec![$(describe_setting($name, stringify!($field), &$config.$field, &$default.$field)),+]
     };
 }
 
 /// Returns all reported broker settings, sorted by name.
-pub(crate) fn all(config: &Own) -> Vec<BrokerSetting> {
-    let default = Own::default();
+pub(crate) fn reported_settings(config: &BrokerSettings) -> Vec<ReportedSetting> {
+    let default = BrokerSettings::default();
     let mut all = kafka_settings! { config default:
         "auto.create.topics.enable" auto_create;
         "broker.heartbeat.interval.ms" heartbeat_interval;
@@ -113,9 +113,9 @@ pub(crate) fn all(config: &Own) -> Vec<BrokerSetting> {
         "socket.request.max.bytes" request_max;
         "unclean.leader.election.enable" unclean_election;
     };
-    all.extend(TOPIC_SETTINGS.iter().map(|spec| BrokerSetting {
-        name: spec.broker_name,
-        config_type: ConfigType::for_max(spec.max),
+    all.extend(TOPIC_SETTINGS.iter().map(|spec| ReportedSetting {
+        name: spec.broker_setting_name,
+        config_type: ConfigType::integer_for_max(spec.max),
         value: (spec.broker_value)(config).to_string(),
         default: (spec.broker_value)(&default).to_string(),
         doc: spec.doc,
@@ -127,11 +127,14 @@ pub(crate) fn all(config: &Own) -> Vec<BrokerSetting> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::own;
+    use crate::config::settings_with;
 
     #[test]
     fn values_are_reported_in_kafka_units() {
-        let all = all(&own(&[("session_timeout", "12s"), ("message_max", "2KiB")]));
+        let all = reported_settings(&settings_with(&[
+            ("session_timeout", "12s"),
+            ("message_max", "2KiB"),
+        ]));
         let setting = |name: &str| {
             let setting = all.iter().find(|setting| setting.name == name).unwrap();
             assert!(!setting.doc.is_empty(), "{name}");

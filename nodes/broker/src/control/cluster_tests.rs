@@ -27,36 +27,38 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Control, ControllerRequest, ControllerResponseFuture, Image, Peers};
+use super::{
+    ControlPlane, ControllerRequest, ControllerResponseFuture, ControllerTransport, MetadataImage,
+};
 use crate::config::Config;
 use crate::place::PartitionId;
-use crate::wire::{text, topic_name};
+use crate::wire::{str_bytes, topic_name};
 
-type Registry = Arc<Mutex<BTreeMap<Addr, Control>>>;
+type ControlsByAddr = Arc<Mutex<BTreeMap<Addr, ControlPlane>>>;
 
 /// Calls the target broker directly instead of connecting to it.
-struct DirectCalls(Registry);
+struct InProcessPeers(ControlsByAddr);
 
-impl Peers for DirectCalls {
+impl ControllerTransport for InProcessPeers {
     fn send(&self, to: &Addr, request: ControllerRequest, _: Duration) -> ControllerResponseFuture {
         let control = self.0.lock().get(to).cloned();
         Box::pin(async move {
             let control = control.ok_or(io::ErrorKind::ConnectionRefused)?;
-            Ok(control.serve(request).await)
+            Ok(control.serve_as_controller(request).await)
         })
     }
 }
 
-struct Cluster {
+struct TestCluster {
     dir: PathBuf,
     members: Vec<Member>,
-    registry: Registry,
+    controls: ControlsByAddr,
     machines: BTreeMap<u64, Machine>,
-    boots: u64,
+    boot_count: u64,
 }
 
-impl Cluster {
-    fn new(name: &str) -> Cluster {
+impl TestCluster {
+    fn new(name: &str) -> TestCluster {
         let dir = std::env::temp_dir().join(format!("wavetank-{name}-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let free: Vec<_> =
@@ -68,12 +70,12 @@ impl Cluster {
             client_addr: Addr(format!("n{}:7001", i + 1)),
         };
         let all = free.iter().enumerate().map(member).collect();
-        Cluster {
+        TestCluster {
             dir,
             members: all,
-            registry: Registry::default(),
+            controls: ControlsByAddr::default(),
             machines: BTreeMap::new(),
-            boots: 0,
+            boot_count: 0,
         }
     }
 
@@ -82,8 +84,8 @@ impl Cluster {
         let member = &self.members[id as usize - 1];
         // A real host seeds its random streams from its name and process. All brokers share this
         // process, so each boot needs a unique name.
-        self.boots += 1;
-        let name = format!("{}-{}", member.name, self.boots);
+        self.boot_count += 1;
+        let name = format!("{}-{}", member.name, self.boot_count);
         let machine = Machine::builder(&name, self.dir.join(&member.name)).start().unwrap();
         let mut config = Config::default();
         let settings = [
@@ -94,12 +96,13 @@ impl Cluster {
         settings.iter().for_each(|(key, value)| config.set(key, value).unwrap());
         let members = Members { me: id, all: self.members.clone() };
         let host = machine.host();
-        let calls = DirectCalls(self.registry.clone());
+        let calls = InProcessPeers(self.controls.clone());
         self.machines.insert(id, machine);
-        let start =
-            async move { super::start(&host, &config, &members, Box::new(calls)).await.unwrap() };
+        let start = async move {
+            super::start_control_plane(&host, &config, &members, Box::new(calls)).await.unwrap()
+        };
         let control = self.run_on(id, start);
-        self.registry.lock().insert(self.members[id as usize - 1].client_addr.clone(), control);
+        self.controls.lock().insert(self.members[id as usize - 1].client_addr.clone(), control);
     }
 
     /// Runs `work` on the host of broker `id` and returns its result.
@@ -115,15 +118,15 @@ impl Cluster {
         rx.recv_timeout(Duration::from_secs(30)).expect("the test task should finish within 30 s")
     }
 
-    fn control(&self, id: u64) -> Control {
-        self.registry.lock()[&self.members[id as usize - 1].client_addr].clone()
+    fn control(&self, id: u64) -> ControlPlane {
+        self.controls.lock()[&self.members[id as usize - 1].client_addr].clone()
     }
 
-    /// Like `run_on`, but passes the broker's `Control` to `work`.
+    /// Like `run_on`, but passes the broker's `ControlPlane` to `work`.
     fn with_control<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         id: u64,
-        work: impl FnOnce(Control) -> F,
+        work: impl FnOnce(ControlPlane) -> F,
     ) -> T {
         self.run_on(id, work(self.control(id)))
     }
@@ -132,31 +135,31 @@ impl Cluster {
     fn wait_for_image(
         &self,
         id: u64,
-        predicate: impl Fn(&Image) -> bool + Send + Sync + 'static,
-    ) -> Arc<Image> {
+        predicate: impl Fn(&MetadataImage) -> bool + Send + Sync + 'static,
+    ) -> Arc<MetadataImage> {
         self.with_control(id, |control| async move {
             control.metadata().wait_for(|image| predicate(image).then_some(())).await;
             control.metadata().image()
         })
     }
 
-    fn register(&self, id: u64) -> i64 {
+    fn register_broker(&self, id: u64) -> i64 {
         self.with_control(id, |control| async move {
-            control.register(false).await;
+            control.register_broker(false).await;
             control.spawn_tasks(false);
-            control.epoch()
+            control.broker_epoch()
         })
     }
 
     /// Kills a broker's process without a clean shutdown.
     fn crash(&mut self, id: u64) {
-        self.registry.lock().remove(&self.members[id as usize - 1].client_addr);
+        self.controls.lock().remove(&self.members[id as usize - 1].client_addr);
         self.machines.remove(&id).unwrap().shutdown();
     }
 
     fn two_producer_ids(&self, id: u64) -> [i64; 2] {
         self.with_control(id, |control| async move {
-            [control.producer_id().await, control.producer_id().await]
+            [control.allocate_producer_id().await, control.allocate_producer_id().await]
         })
     }
 
@@ -174,24 +177,24 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for TestCluster {
     fn drop(&mut self) {
-        self.registry.lock().clear();
+        self.controls.lock().clear();
         self.machines.clear();
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 
-fn three_brokers(name: &str) -> Cluster {
-    let mut cluster = Cluster::new(name);
+fn boot_three_brokers(name: &str) -> TestCluster {
+    let mut cluster = TestCluster::new(name);
     (1..=3).for_each(|id| cluster.boot(id));
-    (1..=3).for_each(|id| assert!(cluster.register(id) > 0));
+    (1..=3).for_each(|id| assert!(cluster.register_broker(id) > 0));
     cluster
 }
 
 #[test]
 fn any_broker_serves_controller_requests() {
-    let cluster = three_brokers("control");
+    let cluster = boot_three_brokers("control");
     let exists = ResponseError::TopicAlreadyExists.code();
     for id in 1..=3 {
         let created = cluster.with_control(id, |c| async move { c.create_topic("t", 3, 3).await });
@@ -234,7 +237,7 @@ fn any_broker_serves_controller_requests() {
         let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         let first = if id == 1 { 0 } else { exists };
         assert_eq!(codes, [first, exists, 37, 38, 38, 40, first]);
-        let visible = cluster.control(id).metadata().full_image().topics.contains_key("y");
+        let visible = cluster.control(id).metadata().unfiltered_image().topics.contains_key("y");
         assert!(visible || id > 1, "a new topic is visible on the broker that served the request");
     }
 
@@ -251,24 +254,28 @@ fn any_broker_serves_controller_requests() {
 
 #[test]
 fn topic_changes_through_any_broker_reach_all_brokers() {
-    let cluster = three_brokers("admin");
+    let cluster = boot_three_brokers("admin");
     for id in 1..=3 {
         cluster.with_control(1, |c| async move { c.create_topic("t", 2, 3).await }).unwrap();
         let response = cluster.with_control(id, |c| async move {
-            let grown = c.create_partitions(extend("t", 5)).await.results.remove(0);
-            let shrunk = c.create_partitions(extend("t", 4)).await.results.remove(0);
-            let valid = c.incremental_alter_configs(set("t", "retention.ms", "5000")).await;
-            let invalid = c.incremental_alter_configs(set("t", "retention.ms", "soon")).await;
+            let grown =
+                c.create_partitions(create_partitions_request("t", 5)).await.results.remove(0);
+            let shrunk =
+                c.create_partitions(create_partitions_request("t", 4)).await.results.remove(0);
+            let valid =
+                c.incremental_alter_configs(set_config_request("t", "retention.ms", "5000")).await;
+            let invalid =
+                c.incremental_alter_configs(set_config_request("t", "retention.ms", "soon")).await;
             let retention_ms = c.metadata().image().topics["t"]
                 .settings
                 .effective_value("retention.ms", &c.config);
             assert_eq!(retention_ms, 5000);
-            let deleted = c.delete_topics(delete("t")).await.responses.remove(0);
+            let deleted = c.delete_topics(delete_topic_request("t")).await.responses.remove(0);
             assert!(
                 c.metadata().image().topics.is_empty(),
                 "a deleted topic is gone on the broker that served the request"
             );
-            let again = c.delete_topics(delete("t")).await.responses.remove(0);
+            let again = c.delete_topics(delete_topic_request("t")).await.responses.remove(0);
             let configured = [valid, invalid].map(|response| response.responses[0].error_code);
             [grown.error_code, shrunk.error_code, deleted.error_code, again.error_code]
                 .into_iter()
@@ -278,34 +285,35 @@ fn topic_changes_through_any_broker_reach_all_brokers() {
         assert_eq!(response, [0, 37, 0, 3, 0, 40], "n{id}");
     }
     for id in 1..=3 {
-        let image =
-            cluster.wait_for_image(id, |image| image.topics.is_empty() && image.first_epoch >= 3);
+        let image = cluster
+            .wait_for_image(id, |image| image.topics.is_empty() && image.initial_leader_epoch >= 3);
         assert_eq!(image.partition_count(), 0);
     }
 }
 
-fn extend(name: &str, count: i32) -> CreatePartitionsRequest {
+fn create_partitions_request(name: &str, count: i32) -> CreatePartitionsRequest {
     let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count);
     let topic = topic.with_assignments(None);
     CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(9000)
 }
 
-fn delete(name: &str) -> DeleteTopicsRequest {
+fn delete_topic_request(name: &str) -> DeleteTopicsRequest {
     DeleteTopicsRequest::default().with_topic_names(vec![topic_name(name)]).with_timeout_ms(9000)
 }
 
-fn set(topic: &str, name: &str, value: &str) -> IncrementalAlterConfigsRequest {
-    let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
+fn set_config_request(topic: &str, name: &str, value: &str) -> IncrementalAlterConfigsRequest {
+    let config =
+        AlterableConfig::default().with_name(str_bytes(name)).with_value(Some(str_bytes(value)));
     let of = AlterConfigsResource::default()
         .with_resource_type(2)
-        .with_resource_name(text(topic))
+        .with_resource_name(str_bytes(topic))
         .with_configs(vec![config]);
     IncrementalAlterConfigsRequest::default().with_resources(vec![of])
 }
 
 #[test]
 fn alter_partition_is_applied_once_and_reaches_all_brokers() {
-    let cluster = three_brokers("wishes");
+    let cluster = boot_three_brokers("wishes");
     cluster.with_control(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     for id in 1..=3 {
         let place = PartitionId::new("t", id - 1);
@@ -321,7 +329,7 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
             let other = c.alter_partition(&place, old.0 + 1, old.1, &state.replicas).await;
             assert_eq!(other.unwrap_err().0, ResponseError::FencedLeaderEpoch.code());
             let end = 70 + i64::from(place.partition);
-            c.log_watermarks(&[(place.clone(), end), (place, end - 9)]).await.unwrap();
+            c.persist_watermarks(&[(place.clone(), end), (place, end - 9)]).await.unwrap();
             done.unwrap()
         });
         assert_eq!(shrunk, (vec![leader as i32], 1));
@@ -331,19 +339,19 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
     for id in 1..=3 {
         let image = cluster.wait_for_image(id, |image| image.topics.contains_key("last"));
         let watermarks: Vec<i64> =
-            image.topics["t"].partitions.iter().map(|p| p.watermark).collect();
+            image.topics["t"].partitions.iter().map(|p| p.high_watermark).collect();
         assert_eq!(watermarks, [70, 71, 72]);
     }
 }
 
 #[test]
 fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
-    let mut cluster = three_brokers("controller");
+    let mut cluster = boot_three_brokers("controller");
     cluster.with_control(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     let mut ids: BTreeSet<i64> = (1..=3).flat_map(|id| cluster.two_producer_ids(id)).collect();
-    let dead = cluster.control(1).controller();
+    let dead = cluster.control(1).controller_id();
     assert!((1..=3).contains(&dead));
-    let old = cluster.control(dead as u64).epoch();
+    let old = cluster.control(dead as u64).broker_epoch();
     cluster.crash(dead as u64);
     for id in (1..=3).filter(|id| *id != dead as u64) {
         let image = cluster.wait_for_image(id, move |image| !image.is_alive(dead));
@@ -356,7 +364,7 @@ fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
         ids.extend(cluster.two_producer_ids(id));
     }
     cluster.boot(dead as u64);
-    assert!(cluster.register(dead as u64) > old);
+    assert!(cluster.register_broker(dead as u64) > old);
     assert!(cluster.control(dead as u64).metadata().image().is_alive(dead));
     ids.extend(cluster.two_producer_ids(dead as u64));
     assert_eq!(ids.len(), 12, "{ids:?}");

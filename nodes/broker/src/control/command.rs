@@ -8,20 +8,20 @@
 
 use std::sync::Arc;
 
-use super::settings::{self, Settings};
-use crate::coding::{Coded, coded};
-use crate::groups::entry::Entry;
+use super::settings::{self, TopicOverrides};
+use crate::coding::{BinaryCodec, coded};
+use crate::groups::entry::GroupLogEntry;
 
 /// The maximum number of hosts in a cluster, and therefore of replicas of a partition.
 pub(crate) const MAX_HOSTS: usize = 64;
 /// The maximum length of a topic name, in bytes.
 pub(crate) const MAX_TOPIC_NAME_LEN: usize = 249;
 
-/// The maximum partition count of `Command::Create`. This was the per-topic limit in the first
+/// The maximum partition count of `MetadataCommand::CreateTopic`. This was the per-topic limit in the first
 /// version.
 pub(crate) const MAX_V1_PARTITIONS: u32 = 64;
 /// The maximum number of high watermarks in one command.
-pub(crate) const MAX_WATERMARKS: usize = 1024;
+pub(crate) const MAX_WATERMARKS_PER_COMMAND: usize = 1024;
 
 /// Which replicas the controller may elect as partition leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,60 +31,60 @@ pub(crate) enum ElectionPolicy {
     /// An out-of-sync replica too, but only if no in-sync replica is alive.
     Unclean,
     /// Any live replica, preferring one that is out of sync. Used by an injected bug.
-    Any,
+    PreferOutOfSync,
 }
 
-impl Coded for ElectionPolicy {
-    fn put(&self, out: &mut Vec<u8>) {
+impl BinaryCodec for ElectionPolicy {
+    fn encode_into(&self, out: &mut Vec<u8>) {
         out.push(*self as u8);
     }
 
-    fn take(from: &mut &[u8]) -> Option<ElectionPolicy> {
-        [ElectionPolicy::Clean, ElectionPolicy::Unclean, ElectionPolicy::Any]
-            .get(usize::from(u8::take(from)?))
+    fn decode_from(from: &mut &[u8]) -> Option<ElectionPolicy> {
+        [ElectionPolicy::Clean, ElectionPolicy::Unclean, ElectionPolicy::PreferOutOfSync]
+            .get(usize::from(u8::decode_from(from)?))
             .copied()
     }
 }
 
 coded! {
     /// An entry of the metadata log.
-    Command {
+    MetadataCommand {
         /// Registers one boot of a broker. `incarnation` is chosen randomly at boot, so that
-        /// duplicates can be detected. With `keeps` (an injected bug), the broker keeps leading its
-        /// partitions in their old leader epochs. `empty` means that it found no log on its disk.
-        1 Register { broker: i32, incarnation: u128, election: ElectionPolicy, keeps: bool, empty: bool }
+        /// duplicates can be detected. With `keep_leader_epochs` (an injected bug), the broker keeps leading its
+        /// partitions in their old leader epochs. `disk_empty` means that it found no log on its disk.
+        1 RegisterBroker { broker: i32, incarnation: u128, election: ElectionPolicy, keep_leader_epochs: bool, disk_empty: bool }
         /// Fences a broker.
-        2 Fence { broker: i32, epoch: i64, election: ElectionPolicy }
+        2 FenceBroker { broker: i32, broker_epoch: i64, election: ElectionPolicy }
         /// Unfences a broker.
-        3 Unfence { broker: i32, epoch: i64, election: ElectionPolicy }
-        /// Creates a topic, with replicas placed on hosts 1 to `hosts`.
-        4 Create { hosts: u8, partitions: u32, replication: u8, name: Arc<str> }
+        3 UnfenceBroker { broker: i32, broker_epoch: i64, election: ElectionPolicy }
+        /// Creates a topic, with replicas placed on hosts 1 to `host_count`.
+        4 CreateTopic { host_count: u8, partitions: u32, replication: u8, name: Arc<str> }
         /// Changes a partition's ISR at its leader's request. The epochs are the leader's view.
-        5 Alter {
-            topic: u64, partition: u32, broker: i32, broker_epoch: i64, leader_epoch: i32,
+        5 AlterIsr {
+            topic_id: u64, partition: u32, broker: i32, broker_epoch: i64, leader_epoch: i32,
             partition_epoch: i32, isr: Vec<i32>
         }
         /// Raises high watermarks. Each item is a topic id, a partition index and a lower bound for
         /// the high watermark.
-        6 Watermarks { ends: Vec<(u64, u32, i64)> }
-        /// Allocates a block of producer ids to a broker. With `afresh` (an injected bug),
+        6 RaiseWatermarks { watermarks: Vec<(u64, u32, i64)> }
+        /// Allocates a block of producer ids to a broker. With `restart_from_zero` (an injected bug),
         /// allocation restarts from 0.
-        7 Ids { broker: i32, epoch: i64, count: u32, afresh: bool }
+        7 AllocateProducerIds { broker: i32, broker_epoch: i64, count: u32, restart_from_zero: bool }
         /// A consumer group entry of the given kind (see `groups::entry`). The entry itself is in
         /// the proposal's payload.
-        8 Group { kind: u8 }
+        8 ApplyGroupEntry { kind: u8 }
         /// Deletes a topic and all its data.
-        9 Delete { topic: u64 }
-        /// Creates a topic that has setting overrides, or more partitions than `Create` allows.
-        10 CreateWith { hosts: u8, partitions: u32, replication: u8, settings: Settings, name: Arc<str> }
-        /// Grows a topic to `partitions` partitions, with new replicas placed on hosts 1 to
-        /// `hosts`.
-        11 Extend { topic: u64, hosts: u8, partitions: u32 }
+        9 DeleteTopic { topic_id: u64 }
+        /// Creates a topic that has setting overrides, or more partitions than `CreateTopic` allows.
+        10 CreateTopicV2 { host_count: u8, partitions: u32, replication: u8, settings: TopicOverrides, name: Arc<str> }
+        /// Grows a topic to `total_partitions` partitions, with new replicas placed on hosts 1 to
+        /// `host_count`.
+        11 CreatePartitions { topic_id: u64, host_count: u8, total_partitions: u32 }
         /// Changes a topic's settings.
-        12 Configure { topic: u64, changes: Vec<settings::Change> }
+        12 ConfigureTopic { topic_id: u64, changes: Vec<settings::SettingChange> }
         /// Stops trusting a broker's log after an unclean shutdown. From this entry on, the high
-        /// watermark does not advance while the ISR has fewer than `needs` replicas.
-        13 Distrust { needs: u8 }
+        /// watermark does not advance while the ISR has fewer than `min_isr` replicas.
+        13 SetStrictMinIsr { min_isr: u8 }
     }
 }
 
@@ -94,15 +94,15 @@ coded! {
         /// The command succeeded. `changed` is false if the state was already as requested.
         1 Done { changed: bool }
         /// The broker is registered with this broker epoch.
-        2 Registered { epoch: i64 }
+        2 Registered { broker_epoch: i64 }
         /// The topic was created with this id.
-        3 Created { topic: u64 }
+        3 TopicCreated { topic_id: u64 }
         /// The partition's state after the ISR change.
-        4 Altered { leader: i32, leader_epoch: i32, partition_epoch: i32, isr: Vec<i32> }
-        /// The broker was allocated the block of producer ids that starts at `first`.
-        5 Ids { first: i64 }
+        4 IsrAltered { leader: i32, leader_epoch: i32, partition_epoch: i32, isr: Vec<i32> }
+        /// The broker was allocated the block of producer ids that starts at `first_id`.
+        5 ProducerIdsAllocated { first_id: i64 }
         /// The command was rejected with this Kafka error code.
-        6 Refused { code: i16 }
+        6 Rejected { error_code: i16 }
     }
 }
 
@@ -111,31 +111,36 @@ pub(super) fn is_valid_host_id(id: i32) -> bool {
     (1..=MAX_HOSTS as i32).contains(&id)
 }
 
-impl Command {
+impl MetadataCommand {
     /// Whether this version recognises the command, including the kind of a group entry.
     pub(crate) fn is_known(&self) -> bool {
-        !matches!(self, Command::Group { kind } if !Entry::is_known_kind(*kind))
+        !matches!(self, MetadataCommand::ApplyGroupEntry { kind } if !GroupLogEntry::is_known_kind(*kind))
     }
 
     /// Whether the command's arguments are valid and within the size limits.
     pub(crate) fn is_valid(&self) -> bool {
         match self {
-            Command::Register { broker, .. }
-            | Command::Fence { broker, .. }
-            | Command::Unfence { broker, .. }
-            | Command::Ids { broker, .. } => is_valid_host_id(*broker),
-            Command::Create { name, .. } | Command::CreateWith { name, .. } => {
-                name.len() <= MAX_TOPIC_NAME_LEN
-            }
-            Command::Alter { broker, isr, .. } => {
+            MetadataCommand::RegisterBroker { broker, .. }
+            | MetadataCommand::FenceBroker { broker, .. }
+            | MetadataCommand::UnfenceBroker { broker, .. }
+            | MetadataCommand::AllocateProducerIds { broker, .. } => is_valid_host_id(*broker),
+            MetadataCommand::CreateTopic { name, .. }
+            | MetadataCommand::CreateTopicV2 { name, .. } => name.len() <= MAX_TOPIC_NAME_LEN,
+            MetadataCommand::AlterIsr { broker, isr, .. } => {
                 is_valid_host_id(*broker)
                     && isr.len() <= MAX_HOSTS
                     && isr.iter().all(|id| is_valid_host_id(*id))
             }
-            Command::Watermarks { ends } => ends.len() <= MAX_WATERMARKS,
-            Command::Group { .. } => true,
-            Command::Configure { changes, .. } => changes.len() <= settings::MAX_CHANGES,
-            Command::Delete { .. } | Command::Extend { .. } | Command::Distrust { .. } => true,
+            MetadataCommand::RaiseWatermarks { watermarks: ends } => {
+                ends.len() <= MAX_WATERMARKS_PER_COMMAND
+            }
+            MetadataCommand::ApplyGroupEntry { .. } => true,
+            MetadataCommand::ConfigureTopic { changes, .. } => {
+                changes.len() <= settings::MAX_SETTING_CHANGES
+            }
+            MetadataCommand::DeleteTopic { .. }
+            | MetadataCommand::CreatePartitions { .. }
+            | MetadataCommand::SetStrictMinIsr { .. } => true,
         }
     }
 }
@@ -146,43 +151,43 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::Index;
 
-    fn retention() -> Settings {
-        let mut settings = Settings::default();
+    fn retention_settings() -> TopicOverrides {
+        let mut settings = TopicOverrides::default();
         settings.apply(&[(4, true, u64::MAX)]);
         settings
     }
 
     /// One command of each kind, with the encoding that released versions wrote.
-    fn commands() -> Vec<(Command, Vec<u8>)> {
+    fn golden_commands() -> Vec<(MetadataCommand, Vec<u8>)> {
         let election = ElectionPolicy::Unclean;
         let epoch = 1 << 40;
         let isr = vec![64, 2];
-        let keeps = false;
-        let empty = true;
-        let afresh = true;
-        let topic = 9;
+        let keep_leader_epochs = false;
+        let disk_empty = true;
+        let restart_from_zero = true;
+        let topic_id = 9;
         let partition = 5;
         let broker_epoch = epoch;
         let leader_epoch = i32::MAX;
         let partition_epoch = 256;
         let fenced = [&[3, 0, 0, 0][..], &[0, 0, 0, 0, 0, 1, 0, 0, 1]].concat();
         let incarnation = 7 << 120 | 8;
-        let ends = vec![(9, 5, 513), (u64::MAX, 0, 0)];
+        let watermarks = vec![(9, 5, 513), (u64::MAX, 0, 0)];
         let broker = 3;
         vec![
             (
-                Command::Register { broker, incarnation, election, keeps, empty },
+                MetadataCommand::RegisterBroker { broker, incarnation, election, keep_leader_epochs, disk_empty },
                 [&[1, 3, 0, 0, 0, 8][..], &[0; 14], &[7, 1, 0, 1]].concat(),
             ),
-            (Command::Fence { broker, epoch, election }, [&[2][..], &fenced].concat()),
-            (Command::Unfence { broker, epoch, election }, [&[3][..], &fenced].concat()),
+            (MetadataCommand::FenceBroker { broker, broker_epoch: epoch, election }, [&[2][..], &fenced].concat()),
+            (MetadataCommand::UnfenceBroker { broker, broker_epoch: epoch, election }, [&[3][..], &fenced].concat()),
             (
-                Command::Create { hosts: 4, partitions: 258, replication: 3, name: "a.b".into() },
+                MetadataCommand::CreateTopic { host_count: 4, partitions: 258, replication: 3, name: "a.b".into() },
                 b"\x04\x04\x02\x01\0\0\x03a.b".to_vec(),
             ),
             (
-                Command::Alter {
-                    topic,
+                MetadataCommand::AlterIsr {
+                    topic_id,
                     partition,
                     broker,
                     broker_epoch,
@@ -195,64 +200,72 @@ mod tests {
                     .to_vec(),
             ),
             (
-                Command::Watermarks { ends },
+                MetadataCommand::RaiseWatermarks { watermarks },
                 b"\x06\x09\0\0\0\0\0\0\0\x05\0\0\0\x01\x02\0\0\0\0\0\0\
                  \xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\0\0\0\0\0\0\0\0\0"
                     .to_vec(),
             ),
             (
-                Command::Ids { broker, epoch, count: 1000, afresh },
+                MetadataCommand::AllocateProducerIds { broker, broker_epoch: epoch, count: 1000, restart_from_zero },
                 b"\x07\x03\0\0\0\0\0\0\0\0\x01\0\0\xe8\x03\0\0\x01".to_vec(),
             ),
-            (Command::Group { kind: 3 }, b"\x08\x03".to_vec()),
-            (Command::Distrust { needs: 2 }, b"\x0d\x02".to_vec()),
-            (Command::Delete { topic }, b"\x09\x09\0\0\0\0\0\0\0".to_vec()),
+            (MetadataCommand::ApplyGroupEntry { kind: 3 }, b"\x08\x03".to_vec()),
+            (MetadataCommand::SetStrictMinIsr { min_isr: 2 }, b"\x0d\x02".to_vec()),
+            (MetadataCommand::DeleteTopic { topic_id }, b"\x09\x09\0\0\0\0\0\0\0".to_vec()),
             (
-                Command::CreateWith {
-                    hosts: 4,
+                MetadataCommand::CreateTopicV2 {
+                    host_count: 4,
                     partitions: 258,
                     replication: 3,
-                    settings: retention(),
+                    settings: retention_settings(),
                     name: "a.b".into(),
                 },
                 b"\x0a\x04\x02\x01\0\0\x03\x01\x04\xff\xff\xff\xff\xff\xff\xff\xffa.b".to_vec(),
             ),
             (
-                Command::Extend { topic, hosts: 4, partitions: 258 },
+                MetadataCommand::CreatePartitions { topic_id, host_count: 4, total_partitions: 258 },
                 b"\x0b\x09\0\0\0\0\0\0\0\x04\x02\x01\0\0".to_vec(),
             ),
             (
-                Command::Configure { topic, changes: vec![(4, true, 258), (1, false, 0)] },
+                MetadataCommand::ConfigureTopic { topic_id, changes: vec![(4, true, 258), (1, false, 0)] },
                 b"\x0c\x09\0\0\0\0\0\0\0\x04\x01\x02\x01\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\0".to_vec(),
             ),
         ]
     }
 
-    fn answers() -> [(CommandResult, &'static [u8]); 6] {
+    fn golden_results() -> [(CommandResult, &'static [u8]); 6] {
         let leader = 2;
         let leader_epoch = 3;
         let partition_epoch = 4;
         [
             (CommandResult::Done { changed: true }, b"\x01\x01"),
-            (CommandResult::Registered { epoch: 258 }, b"\x02\x02\x01\0\0\0\0\0\0"),
-            (CommandResult::Created { topic: u64::MAX }, b"\x03\xff\xff\xff\xff\xff\xff\xff\xff"),
+            (CommandResult::Registered { broker_epoch: 258 }, b"\x02\x02\x01\0\0\0\0\0\0"),
             (
-                CommandResult::Altered { leader, leader_epoch, partition_epoch, isr: vec![2, 1] },
+                CommandResult::TopicCreated { topic_id: u64::MAX },
+                b"\x03\xff\xff\xff\xff\xff\xff\xff\xff",
+            ),
+            (
+                CommandResult::IsrAltered {
+                    leader,
+                    leader_epoch,
+                    partition_epoch,
+                    isr: vec![2, 1],
+                },
                 b"\x04\x02\0\0\0\x03\0\0\0\x04\0\0\0\x02\0\0\0\x01\0\0\0",
             ),
-            (CommandResult::Ids { first: 1000 }, b"\x05\xe8\x03\0\0\0\0\0\0"),
-            (CommandResult::Refused { code: -1 }, b"\x06\xff\xff\xff\xff"),
+            (CommandResult::ProducerIdsAllocated { first_id: 1000 }, b"\x05\xe8\x03\0\0\0\0\0\0"),
+            (CommandResult::Rejected { error_code: -1 }, b"\x06\xff\xff\xff\xff"),
         ]
     }
 
     #[test]
     fn command_and_result_encodings_are_stable() {
-        for (command, bytes) in commands() {
+        for (command, bytes) in golden_commands() {
             assert!(command.is_valid());
             assert_eq!(command.encode(), bytes, "{command:?}");
-            assert_eq!(Command::decode(&bytes), Some(command));
+            assert_eq!(MetadataCommand::decode(&bytes), Some(command));
         }
-        for (answer, bytes) in answers() {
+        for (answer, bytes) in golden_results() {
             assert_eq!(answer.encode(), bytes, "{answer:?}");
             assert_eq!(CommandResult::decode(bytes), Some(answer));
         }
@@ -268,13 +281,13 @@ mod tests {
                 let len = bytes.len();
                 changes.iter().for_each(|(at, to)| bytes[at.index(len)] = *to);
             };
-            let commands = commands();
+            let commands = golden_commands();
             let mut bytes = [&commands[which.index(commands.len())].1[..], &more].concat();
             change(&mut bytes);
-            if let Some(command) = Command::decode(&bytes) {
+            if let Some(command) = MetadataCommand::decode(&bytes) {
                 prop_assert_eq!(command.encode(), bytes);
             }
-            let mut bytes = [answers()[which.index(6)].1, &more].concat();
+            let mut bytes = [golden_results()[which.index(6)].1, &more].concat();
             change(&mut bytes);
             if let Some(answer) = CommandResult::decode(&bytes) {
                 prop_assert_eq!(answer.encode(), bytes);
@@ -285,14 +298,21 @@ mod tests {
     #[test]
     fn invalid_commands_decode_but_fail_validation() {
         let name = "x".repeat(MAX_TOPIC_NAME_LEN + 1).into();
-        let long = Command::Create { hosts: 3, partitions: 1, replication: 1, name };
-        let many = Command::Watermarks { ends: vec![(1, 1, 1); MAX_WATERMARKS + 1] };
-        let bad_broker = Command::Fence { broker: 65, epoch: 1, election: ElectionPolicy::Clean };
-        let changes = vec![(1, false, 0); settings::MAX_CHANGES + 1];
-        let too_many_changes = Command::Configure { topic: 1, changes };
+        let long =
+            MetadataCommand::CreateTopic { host_count: 3, partitions: 1, replication: 1, name };
+        let many = MetadataCommand::RaiseWatermarks {
+            watermarks: vec![(1, 1, 1); MAX_WATERMARKS_PER_COMMAND + 1],
+        };
+        let bad_broker = MetadataCommand::FenceBroker {
+            broker: 65,
+            broker_epoch: 1,
+            election: ElectionPolicy::Clean,
+        };
+        let changes = vec![(1, false, 0); settings::MAX_SETTING_CHANGES + 1];
+        let too_many_changes = MetadataCommand::ConfigureTopic { topic_id: 1, changes };
         for invalid in [long, many, bad_broker, too_many_changes] {
             assert!(!invalid.is_valid());
-            assert_eq!(Command::decode(&invalid.encode()), Some(invalid));
+            assert_eq!(MetadataCommand::decode(&invalid.encode()), Some(invalid));
         }
     }
 }

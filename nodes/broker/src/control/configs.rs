@@ -25,26 +25,28 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::Control;
+use super::ControlPlane;
 use super::broker_settings::{self, ConfigType};
-use super::command::{Command, CommandResult};
-use super::image::Image;
+use super::command::{CommandResult, MetadataCommand};
+use super::image::MetadataImage;
 use super::peers::{ControllerRequest, ControllerResponse};
-use super::serve::error_code;
-use super::settings::{self, ConfigOp, FIXED_SETTINGS, MAX_CHANGES, Settings, TOPIC_SETTINGS};
+use super::serve::rejection_code;
+use super::settings::{
+    self, ConfigOp, FIXED_TOPIC_SETTINGS, MAX_SETTING_CHANGES, TOPIC_SETTINGS, TopicOverrides,
+};
 
 /// Kafka's resource types.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
+const RESOURCE_TOPIC: i8 = 2;
+const RESOURCE_BROKER: i8 = 4;
 /// Kafka's config sources: a topic override, the broker's configuration, or the default.
 const SOURCE_TOPIC: i8 = 1;
 const SOURCE_BROKER: i8 = 4;
 const SOURCE_DEFAULT: i8 = 5;
 /// The operations of IncrementalAlterConfigs.
-const SET: i8 = 0;
-const RESET: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
+const CONFIG_OP_SET: i8 = 0;
+const CONFIG_OP_DELETE: i8 = 1;
+const CONFIG_OP_APPEND: i8 = 2;
+const CONFIG_OP_SUBTRACT: i8 = 3;
 /// The tagged field that marks a request as forwarded, so that it is not forwarded again.
 const FORWARDED_TAG: i32 = 1000;
 /// The maximum time that a response waits for this broker to apply the change.
@@ -57,13 +59,13 @@ fn config_error(error: ResponseError, why: impl Into<String>) -> ConfigError {
     (error, why.into())
 }
 
-fn unknown_topic(name: &str) -> ConfigError {
+fn unknown_topic_error(name: &str) -> ConfigError {
     config_error(ResponseError::UnknownTopicOrPartition, format!("topic `{name}` does not exist"))
 }
 
 /// Builds a config entry from `sources`, ordered by precedence. The first gives the value, and all
 /// are listed as synonyms.
-fn entry(
+fn build_config_entry(
     name: &'static str,
     config_type: ConfigType,
     sources: Vec<(i8, &'static str, String)>,
@@ -84,7 +86,7 @@ fn entry(
         .with_synonyms(synonyms)
 }
 
-impl Control {
+impl ControlPlane {
     /// Handles DescribeConfigs.
     pub(crate) fn describe_configs(
         &self,
@@ -121,19 +123,23 @@ impl Control {
 
     fn config_entries(&self, resource_type: i8, name: &str) -> Result<Vec<Entry>, ConfigError> {
         match resource_type {
-            TOPIC => {
-                let topic = self.metadata.with(|image| image.topics.get(name).cloned());
-                Ok(self.topic_entries(&topic.ok_or_else(|| unknown_topic(name))?.settings))
+            RESOURCE_TOPIC => {
+                let topic = self.metadata.with_image(|image| image.topics.get(name).cloned());
+                Ok(self.topic_config_entries(
+                    &topic.ok_or_else(|| unknown_topic_error(name))?.settings,
+                ))
             }
             // An empty name selects the cluster-wide dynamic settings, and there are none.
-            BROKER if name.is_empty() => Ok(Vec::new()),
-            BROKER if name == self.me.to_string() => Ok(self.broker_entries()),
-            BROKER => Err(config_error(
+            RESOURCE_BROKER if name.is_empty() => Ok(Vec::new()),
+            RESOURCE_BROKER if name == self.broker_id.to_string() => {
+                Ok(self.broker_config_entries())
+            }
+            RESOURCE_BROKER => Err(config_error(
                 ResponseError::InvalidRequest,
                 format!(
                     "this is broker {}, which describes only its own settings; send the request \
                      to the broker you want described",
-                    self.me
+                    self.broker_id
                 ),
             )),
             _ => Err(config_error(
@@ -143,8 +149,8 @@ impl Control {
         }
     }
 
-    fn topic_entries(&self, settings: &Settings) -> Vec<Entry> {
-        let default_config = crate::Own::default();
+    fn topic_config_entries(&self, settings: &TopicOverrides) -> Vec<Entry> {
+        let default_config = crate::BrokerSettings::default();
         let spec = TOPIC_SETTINGS.iter().map(|spec| {
             let configured = (spec.broker_value)(&self.config);
             let default = (spec.broker_value)(&default_config);
@@ -155,37 +161,40 @@ impl Control {
             );
             sources.extend(
                 (configured != default)
-                    .then(|| (SOURCE_BROKER, spec.broker_name, configured.to_string())),
+                    .then(|| (SOURCE_BROKER, spec.broker_setting_name, configured.to_string())),
             );
-            sources.push((SOURCE_DEFAULT, spec.broker_name, default.to_string()));
+            sources.push((SOURCE_DEFAULT, spec.broker_setting_name, default.to_string()));
             let doc = Some(StrBytes::from_static_str(spec.doc));
-            entry(spec.name, ConfigType::for_max(spec.max), sources).with_documentation(doc)
+            build_config_entry(spec.name, ConfigType::integer_for_max(spec.max), sources)
+                .with_documentation(doc)
         });
-        let fixed = FIXED_SETTINGS.iter().map(|fixed| {
+        let fixed = FIXED_TOPIC_SETTINGS.iter().map(|fixed| {
             let config_type = if fixed.is_list { ConfigType::List } else { ConfigType::String };
             let sources =
                 vec![(SOURCE_DEFAULT, fixed.name, (fixed.value)(&self.config).to_string())];
             let doc = Some(StrBytes::from_static_str(fixed.doc));
-            entry(fixed.name, config_type, sources).with_read_only(true).with_documentation(doc)
+            build_config_entry(fixed.name, config_type, sources)
+                .with_read_only(true)
+                .with_documentation(doc)
         });
         let mut entries: Vec<Entry> = spec.chain(fixed).collect();
         entries.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
         entries
     }
 
-    fn broker_entries(&self) -> Vec<Entry> {
-        let setting = broker_settings::all(&self.config).into_iter().map(|setting| {
+    fn broker_config_entries(&self) -> Vec<Entry> {
+        let setting = broker_settings::reported_settings(&self.config).into_iter().map(|setting| {
             let mut sources = vec![(SOURCE_DEFAULT, setting.name, setting.default.clone())];
             if setting.value != setting.default {
                 sources.insert(0, (SOURCE_BROKER, setting.name, setting.value));
             }
             let doc = Some(StrBytes::from_static_str(setting.doc));
-            entry(setting.name, setting.config_type, sources).with_documentation(doc)
+            build_config_entry(setting.name, setting.config_type, sources).with_documentation(doc)
         });
-        let id = entry(
+        let id = build_config_entry(
             "broker.id",
             ConfigType::Int,
-            vec![(SOURCE_BROKER, "broker.id", self.me.to_string())],
+            vec![(SOURCE_BROKER, "broker.id", self.broker_id.to_string())],
         );
         std::iter::once(id).chain(setting).map(|entry| entry.with_read_only(true)).collect()
     }
@@ -203,10 +212,11 @@ impl Control {
                 |name: &&str| !resource.configs.iter().any(|config| *config.name == **name);
             let others = TOPIC_SETTINGS.iter().map(|spec| spec.name).filter(is_omitted);
             let mut configs: Vec<_> = others
-                .map(|name| config_op(StrBytes::from_static_str(name), RESET, None))
+                .map(|name| config_op(StrBytes::from_static_str(name), CONFIG_OP_DELETE, None))
                 .collect();
             configs.extend(resource.configs.iter().map(|config| {
-                let operation = if config.value.is_some() { SET } else { RESET };
+                let operation =
+                    if config.value.is_some() { CONFIG_OP_SET } else { CONFIG_OP_DELETE };
                 config_op(config.name.clone(), operation, config.value.clone())
             }));
             AlterConfigsResource::default()
@@ -234,16 +244,20 @@ impl Control {
         request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
         if request.unknown_tagged_fields.contains_key(&FORWARDED_TAG) {
-            return self.serve_configure(request).await;
+            return self.serve_alter_configs(request).await;
         }
         let clock = self.host.clock();
         let deadline = clock.now() + self.config.session_timeout;
         let forwarded = request.clone().with_unknown_tagged_field(FORWARDED_TAG, Bytes::new());
-        let response = self.forward(ControllerRequest::AlterConfigs(forwarded), deadline).await;
+        let response =
+            self.forward_to_controller(ControllerRequest::AlterConfigs(forwarded), deadline).await;
         let Some((ControllerResponse::AlterConfigs(response), _)) = response else {
             let why = "no response from the controller in time; the settings may still be changed";
             let timed_out = |resource: AlterConfigsResource| {
-                result(&resource, Err(config_error(ResponseError::RequestTimedOut, why)))
+                alter_configs_result(
+                    &resource,
+                    Err(config_error(ResponseError::RequestTimedOut, why)),
+                )
             };
             let responses = request.resources.into_iter().map(timed_out).collect();
             return IncrementalAlterConfigsResponse::default().with_responses(responses);
@@ -254,9 +268,9 @@ impl Control {
             let done =
                 done.filter(|(response, _)| response.error_code == 0).map(|(_, resource)| resource);
             let changed: Vec<_> = done
-                .filter_map(|resource| Some((resource, self.parse_changes(resource).ok()?)))
+                .filter_map(|resource| Some((resource, self.parse_config_changes(resource).ok()?)))
                 .collect();
-            let is_applied = |image: &Image| {
+            let is_applied = |image: &MetadataImage| {
                 changed.iter().all(|(resource, changes)| {
                     let topic = image.topics.get(&*resource.resource_name);
                     topic.is_none_or(|topic| topic.settings.already_reflects(changes))
@@ -269,19 +283,19 @@ impl Control {
     }
 
     /// Changes topic settings, if this broker is the controller.
-    pub(super) async fn serve_configure(
+    pub(super) async fn serve_alter_configs(
         &self,
         request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
         let mut out = IncrementalAlterConfigsResponse::default();
         for resource in request.resources {
-            let outcome = self.configure_one(&resource, request.validate_only).await;
-            out.responses.push(result(&resource, outcome));
+            let outcome = self.alter_resource_config(&resource, request.validate_only).await;
+            out.responses.push(alter_configs_result(&resource, outcome));
         }
         out
     }
 
-    async fn configure_one(
+    async fn alter_resource_config(
         &self,
         resource: &AlterConfigsResource,
         validate_only: bool,
@@ -292,17 +306,17 @@ impl Control {
                 "this broker is not the controller",
             ));
         }
-        let changes = self.parse_changes(resource)?;
+        let changes = self.parse_config_changes(resource)?;
         let name = &*resource.resource_name;
-        let topic = self.metadata.with(|image| image.topics.get(name).map(|topic| topic.id));
-        let topic = topic.ok_or_else(|| unknown_topic(name))?;
+        let topic = self.metadata.with_image(|image| image.topics.get(name).map(|topic| topic.id));
+        let topic_id = topic.ok_or_else(|| unknown_topic_error(name))?;
         if validate_only || changes.is_empty() {
             return Ok(());
         }
-        match self.propose(&Command::Configure { topic, changes }).await {
+        match self.propose(&MetadataCommand::ConfigureTopic { topic_id, changes }).await {
             CommandResult::Done { .. } => Ok(()),
             other => {
-                let error = ResponseError::try_from_code(error_code(&other));
+                let error = ResponseError::try_from_code(rejection_code(&other));
                 let error = error.unwrap_or(ResponseError::UnknownServerError);
                 Err(config_error(error, error.to_string()))
             }
@@ -310,13 +324,13 @@ impl Control {
     }
 
     /// Parses and validates the changes requested for one resource.
-    fn parse_changes(
+    fn parse_config_changes(
         &self,
         resource: &AlterConfigsResource,
-    ) -> Result<Vec<settings::Change>, ConfigError> {
-        if resource.resource_type != TOPIC {
+    ) -> Result<Vec<settings::SettingChange>, ConfigError> {
+        if resource.resource_type != RESOURCE_TOPIC {
             let why = match resource.resource_type {
-                BROKER => {
+                RESOURCE_BROKER => {
                     "broker settings cannot be changed at runtime; edit the broker's \
                      configuration and restart it"
                 }
@@ -328,29 +342,29 @@ impl Control {
         let mut seen_names = BTreeSet::new();
         for config in &resource.configs {
             let name = &*config.name;
-            if !seen_names.insert(name) || seen_names.len() > MAX_CHANGES {
+            if !seen_names.insert(name) || seen_names.len() > MAX_SETTING_CHANGES {
                 let why = format!("{name} appears twice, or the request has too many settings");
                 return Err(config_error(ResponseError::InvalidRequest, why));
             }
             let value = config.value.as_deref();
             let op = match (config.config_operation, value) {
-                (SET, Some(value)) => ConfigOp::Set(value),
-                (APPEND, Some(value)) => ConfigOp::Append(value),
-                (SUBTRACT, Some(value)) => ConfigOp::Subtract(value),
-                (RESET, _) => ConfigOp::Reset,
+                (CONFIG_OP_SET, Some(value)) => ConfigOp::Set(value),
+                (CONFIG_OP_APPEND, Some(value)) => ConfigOp::Append(value),
+                (CONFIG_OP_SUBTRACT, Some(value)) => ConfigOp::Subtract(value),
+                (CONFIG_OP_DELETE, _) => ConfigOp::Reset,
                 _ => {
                     let why = format!("the change to {name} has an unknown operation or no value");
                     return Err(config_error(ResponseError::InvalidRequest, why));
                 }
             };
-            let change = settings::parse_change(name, op, &self.config);
+            let change = settings::parse_setting_change(name, op, &self.config);
             changes.extend(change.map_err(|why| config_error(ResponseError::InvalidConfig, why))?);
         }
         Ok(changes)
     }
 }
 
-fn result(
+fn alter_configs_result(
     resource: &AlterConfigsResource,
     outcome: Result<(), ConfigError>,
 ) -> AlterConfigsResourceResponse {

@@ -10,14 +10,14 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::Control;
-use super::command::{Command, CommandResult};
-use super::image::Image;
+use super::ControlPlane;
+use super::command::{CommandResult, MetadataCommand};
+use super::image::MetadataImage;
 use super::peers::{ControllerRequest, ControllerResponse};
-use super::serve::error_code;
-use super::topics::{MAX_PARTITIONS, MAX_TOPIC_PARTITIONS};
+use super::serve::rejection_code;
+use super::topics::{MAX_CLUSTER_PARTITIONS, MAX_TOPIC_PARTITIONS};
 
-impl Control {
+impl ControlPlane {
     /// Handles CreatePartitions. A request without a positive timeout is not forwarded to the
     /// controller.
     pub(crate) async fn create_partitions(
@@ -25,18 +25,22 @@ impl Control {
         request: CreatePartitionsRequest,
     ) -> CreatePartitionsResponse {
         let Some(deadline) = self.forward_deadline(request.timeout_ms) else {
-            return self.serve_extend(request).await;
+            return self.serve_create_partitions(request).await;
         };
         let topics = request.topics.clone();
         let validate_only = request.validate_only;
         let forwarded = ControllerRequest::CreatePartitions(request.with_timeout_ms(0));
         let Some((ControllerResponse::CreatePartitions(mut response), retried)) =
-            self.forward(forwarded, deadline).await
+            self.forward_to_controller(forwarded, deadline).await
         else {
             let why =
                 "no response from the controller in time; the partitions may still be created";
             let timed_out = |topic: CreatePartitionsTopic| {
-                result(topic.name, ResponseError::RequestTimedOut.code(), why.into())
+                create_partitions_result(
+                    topic.name,
+                    ResponseError::RequestTimedOut.code(),
+                    why.into(),
+                )
             };
             let all = topics.into_iter().map(timed_out).collect();
             return CreatePartitionsResponse::default().with_results(all);
@@ -44,13 +48,13 @@ impl Control {
         if validate_only {
             return response;
         }
-        let count = |image: &Image, name: &TopicName| {
+        let count = |image: &MetadataImage, name: &TopicName| {
             image.topics.get(&***name).map_or(0, |topic| topic.partitions.len() as i32)
         };
         for (result, topic) in response.results.iter_mut().zip(&topics) {
             let invalid = result.error_code == ResponseError::InvalidPartitions.code();
             let has_requested_count =
-                || self.metadata.with(|image| count(image, &topic.name) == topic.count);
+                || self.metadata.with_image(|image| count(image, &topic.name) == topic.count);
             if retried && invalid && has_requested_count() {
                 // An earlier attempt created the partitions, but its response was lost.
                 (result.error_code, result.error_message) = (0, None);
@@ -68,21 +72,21 @@ impl Control {
     }
 
     /// Creates partitions, if this broker is the controller.
-    pub(super) async fn serve_extend(
+    pub(super) async fn serve_create_partitions(
         &self,
         request: CreatePartitionsRequest,
     ) -> CreatePartitionsResponse {
         let mut out = CreatePartitionsResponse::default();
         for topic in request.topics {
             let name = topic.name.clone();
-            let outcome = self.extend_one(topic, request.validate_only).await;
+            let outcome = self.grow_topic(topic, request.validate_only).await;
             let (code, why) = outcome.err().unwrap_or_default();
-            out.results.push(result(name, code, why));
+            out.results.push(create_partitions_result(name, code, why));
         }
         out
     }
 
-    async fn extend_one(
+    async fn grow_topic(
         &self,
         requested: CreatePartitionsTopic,
         validate_only: bool,
@@ -97,35 +101,48 @@ impl Control {
             return Err((ResponseError::InvalidReplicaAssignment.code(), why.into()));
         }
         let name = &**requested.name;
-        let existing = self.metadata.with(|image| image.topics.get(name).cloned());
+        let existing = self.metadata.with_image(|image| image.topics.get(name).cloned());
         let existing = existing.ok_or_else(|| {
             let code = ResponseError::UnknownTopicOrPartition.code();
             (code, format!("topic `{name}` does not exist"))
         })?;
-        let hosts = self.members.all.len() as u8;
-        let partitions = u32::try_from(requested.count).unwrap_or(0);
+        let host_count = self.members.all.len() as u8;
+        let total_partitions = u32::try_from(requested.count).unwrap_or(0);
         let explain = |code: i16| match ResponseError::try_from_code(code) {
             Some(ResponseError::InvalidPartitions) => format!(
                 "`{name}` has {} partitions, and that count can only be increased, up to \
-                 {MAX_TOPIC_PARTITIONS} per topic and {MAX_PARTITIONS} across all topics",
+                 {MAX_TOPIC_PARTITIONS} per topic and {MAX_CLUSTER_PARTITIONS} across all topics",
                 existing.partitions.len()
             ),
             Some(error) => error.to_string(),
             None => String::new(),
         };
-        let checked = self.metadata.with(|image| image.check_extend(&existing, hosts, partitions));
+        let checked = self
+            .metadata
+            .with_image(|image| image.check_grow_topic(&existing, host_count, total_partitions));
         checked.map_err(|error| (error.code(), explain(error.code())))?;
         if validate_only {
             return Ok(());
         }
-        match self.propose(&Command::Extend { topic: existing.id, hosts, partitions }).await {
+        match self
+            .propose(&MetadataCommand::CreatePartitions {
+                topic_id: existing.id,
+                host_count,
+                total_partitions,
+            })
+            .await
+        {
             CommandResult::Done { .. } => Ok(()),
-            other => Err((error_code(&other), explain(error_code(&other)))),
+            other => Err((rejection_code(&other), explain(rejection_code(&other)))),
         }
     }
 }
 
-fn result(name: TopicName, code: i16, why: String) -> CreatePartitionsTopicResult {
+fn create_partitions_result(
+    name: TopicName,
+    code: i16,
+    why: String,
+) -> CreatePartitionsTopicResult {
     let why = (code != 0).then(|| StrBytes::from_string(why));
     CreatePartitionsTopicResult::default()
         .with_name(name)

@@ -10,36 +10,36 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::Control;
-use super::command::{Command, CommandResult};
-use super::image::{Image, rejected};
+use super::ControlPlane;
+use super::command::{CommandResult, MetadataCommand};
+use super::image::{MetadataImage, rejected_result};
 use super::peers::{ControllerRequest, ControllerResponse};
-use super::serve::error_code;
+use super::serve::rejection_code;
 
 /// The tagged field of a forwarded request that holds the topic ids, big-endian. An id is 0 if the
 /// forwarding broker does not know the topic.
-const IDS_TAG: i32 = 1000;
+const TOPIC_IDS_TAG: i32 = 1000;
 
-impl Control {
+impl ControlPlane {
     /// Handles DeleteTopics. A request without a positive timeout is not forwarded to the
     /// controller.
     pub(crate) async fn delete_topics(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
         let Some(deadline) = self.forward_deadline(request.timeout_ms) else {
-            return self.serve_delete(request).await;
+            return self.serve_delete_topics(request).await;
         };
         let names = request.topic_names.clone();
-        let id = |image: &Image, name: &TopicName| image.topics.get(&***name).map(|t| t.id);
+        let id = |image: &MetadataImage, name: &TopicName| image.topics.get(&***name).map(|t| t.id);
         let topic_ids: Vec<Option<u64>> =
-            self.metadata.with(|image| names.iter().map(|name| id(image, name)).collect());
+            self.metadata.with_image(|image| names.iter().map(|name| id(image, name)).collect());
         // Pin the ids, so that a retry cannot delete a newer topic with the same name.
         let ids = topic_ids.iter().flat_map(|id| id.unwrap_or(0).to_be_bytes()).collect();
-        let request = request.with_unknown_tagged_field(IDS_TAG, ids);
+        let request = request.with_unknown_tagged_field(TOPIC_IDS_TAG, ids);
         let forwarded = ControllerRequest::DeleteTopics(request.with_timeout_ms(0));
         let Some((ControllerResponse::DeleteTopics(mut response), retried)) =
-            self.forward(forwarded, deadline).await
+            self.forward_to_controller(forwarded, deadline).await
         else {
             let timed_out = ResponseError::RequestTimedOut.code();
-            let all = names.into_iter().map(|name| result(name, timed_out));
+            let all = names.into_iter().map(|name| delete_topic_result(name, timed_out));
             return DeleteTopicsResponse::default().with_responses(all.collect());
         };
         let mut deleted = Vec::new();
@@ -52,35 +52,39 @@ impl Control {
             deleted.extend(id.filter(|_| result.error_code == 0));
         }
         // Wait for the deletion, so that the next request to this broker does not see the topics.
-        let is_applied = |image: &Image| deleted.iter().all(|id| image.topic_name(*id).is_none());
+        let is_applied =
+            |image: &MetadataImage| deleted.iter().all(|id| image.topic_name(*id).is_none());
         self.wait_for_metadata(deadline, is_applied).await;
         response
     }
 
     /// Deletes topics, if this broker is the controller.
-    pub(super) async fn serve_delete(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    pub(super) async fn serve_delete_topics(
+        &self,
+        request: DeleteTopicsRequest,
+    ) -> DeleteTopicsResponse {
         let mut out = DeleteTopicsResponse::default();
-        let ids = request.unknown_tagged_fields.get(&IDS_TAG);
+        let ids = request.unknown_tagged_fields.get(&TOPIC_IDS_TAG);
         let mut ids =
             ids.map(|ids| ids.as_chunks::<8>().0.iter().map(|id| u64::from_be_bytes(*id)));
         for name in request.topic_names {
-            let topic = self.metadata.with(|image| image.topics.get(&**name).map(|t| t.id));
+            let topic = self.metadata.with_image(|image| image.topics.get(&**name).map(|t| t.id));
             let expected_id = ids.as_mut().map(|ids| ids.next().unwrap_or(0));
             let topic = topic.filter(|id| expected_id.is_none_or(|expected_id| expected_id == *id));
             let outcome = match topic {
-                _ if !self.is_controller() => rejected(ResponseError::NotController),
-                Some(topic) => self.propose(&Command::Delete { topic }).await,
-                None => rejected(ResponseError::UnknownTopicOrPartition),
+                _ if !self.is_controller() => rejected_result(ResponseError::NotController),
+                Some(topic_id) => self.propose(&MetadataCommand::DeleteTopic { topic_id }).await,
+                None => rejected_result(ResponseError::UnknownTopicOrPartition),
             };
             let code =
-                if let CommandResult::Done { .. } = outcome { 0 } else { error_code(&outcome) };
-            out.responses.push(result(name, code));
+                if let CommandResult::Done { .. } = outcome { 0 } else { rejection_code(&outcome) };
+            out.responses.push(delete_topic_result(name, code));
         }
         out
     }
 }
 
-fn result(name: TopicName, code: i16) -> DeletableTopicResult {
+fn delete_topic_result(name: TopicName, code: i16) -> DeletableTopicResult {
     let why = match ResponseError::try_from_code(code) {
         Some(ResponseError::UnknownTopicOrPartition) => {
             Some(format!("topic `{}` does not exist", &**name))

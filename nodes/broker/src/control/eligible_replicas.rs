@@ -6,13 +6,13 @@
 //! A cluster that does not enable this has no eligible replicas, and its metadata is unaffected.
 //! Not supported: electing the eligible replica with the longest log.
 
-use super::image::{Image, PartitionState, Topic};
+use super::image::{MetadataImage, PartitionState, TopicImage};
 use super::settings::TOPIC_SETTINGS;
 
-impl Image {
+impl MetadataImage {
     /// Returns the minimum ISR size for the topic's high watermark to advance, or 0 if eligible
     /// replicas are not tracked.
-    pub(super) fn strict_min_isr_of(&self, topic: &Topic) -> usize {
+    pub(super) fn strict_min_isr_of(&self, topic: &TopicImage) -> usize {
         let topic_override = TOPIC_SETTINGS.iter().find(|spec| spec.name == "min.insync.replicas");
         let topic_override = topic_override.and_then(|spec| spec.override_in(&topic.settings));
         match self.strict_min_isr {
@@ -29,30 +29,30 @@ impl PartitionState {
     pub(super) fn set_isr(&mut self, isr: Vec<i32>, min_isr: usize) {
         if isr.len() < min_isr {
             let removed = self.isr.iter().filter(|replica| !isr.contains(replica));
-            self.eligible.extend(removed);
-            self.eligible.retain(|replica| !isr.contains(replica));
-            self.eligible.sort_unstable();
-            self.eligible.dedup();
+            self.eligible_replicas.extend(removed);
+            self.eligible_replicas.retain(|replica| !isr.contains(replica));
+            self.eligible_replicas.sort_unstable();
+            self.eligible_replicas.dedup();
         } else {
-            self.eligible.clear();
+            self.eligible_replicas.clear();
         }
         self.isr = isr;
     }
 
     /// Removes a replica that may have lost records from the ISR and the eligible replicas. The
     /// last ISR member stays, unless eligible replicas can replace it.
-    pub(super) fn distrust(&mut self, replica: i32) {
-        self.eligible.retain(|other| *other != replica);
+    pub(super) fn remove_from_isr_and_elr(&mut self, replica: i32) {
+        self.eligible_replicas.retain(|other| *other != replica);
         if self.isr.len() > 1 {
             self.isr.retain(|other| *other != replica);
-        } else if self.isr == [replica] && !self.eligible.is_empty() {
-            self.isr = std::mem::take(&mut self.eligible);
+        } else if self.isr == [replica] && !self.eligible_replicas.is_empty() {
+            self.isr = std::mem::take(&mut self.eligible_replicas);
         }
     }
 
     /// Whether `replica` has every record below the high watermark.
     pub(super) fn has_all_committed(&self, replica: i32) -> bool {
-        self.isr.contains(&replica) || self.eligible.contains(&replica)
+        self.isr.contains(&replica) || self.eligible_replicas.contains(&replica)
     }
 }
 
@@ -60,34 +60,34 @@ impl PartitionState {
 mod tests {
     use super::*;
 
-    fn three_in_sync() -> PartitionState {
+    fn partition_with_full_isr() -> PartitionState {
         PartitionState { replicas: vec![1, 2, 3], isr: vec![1, 2, 3], ..PartitionState::default() }
     }
 
     #[test]
     fn eligible_replica_replaces_distrusted_last_isr_member() {
-        let mut state = three_in_sync();
+        let mut state = partition_with_full_isr();
         state.set_isr(vec![2, 3], 2);
-        assert!(state.eligible.is_empty(), "the ISR is large enough to commit without n1");
+        assert!(state.eligible_replicas.is_empty(), "the ISR is large enough to commit without n1");
         state.set_isr(vec![3], 2);
-        assert_eq!(state.eligible, [2]);
-        state.distrust(3);
-        assert_eq!((state.isr, state.eligible), (vec![2], vec![]));
+        assert_eq!(state.eligible_replicas, [2]);
+        state.remove_from_isr_and_elr(3);
+        assert_eq!((state.isr, state.eligible_replicas), (vec![2], vec![]));
     }
 
     #[test]
     fn distrusted_replica_is_no_longer_eligible() {
-        let mut state = three_in_sync();
+        let mut state = partition_with_full_isr();
         state.set_isr(vec![3], 2);
-        state.distrust(2);
-        assert_eq!(state.eligible, [1]);
-        state.distrust(1);
-        state.distrust(3);
+        state.remove_from_isr_and_elr(2);
+        assert_eq!(state.eligible_replicas, [1]);
+        state.remove_from_isr_and_elr(1);
+        state.remove_from_isr_and_elr(3);
         assert_eq!(state.isr, [3], "no eligible replica is left");
-        let mut state = three_in_sync();
+        let mut state = partition_with_full_isr();
         state.set_isr(vec![3], 0);
-        assert!(state.eligible.is_empty(), "eligible replicas are not tracked");
-        state.distrust(3);
+        assert!(state.eligible_replicas.is_empty(), "eligible replicas are not tracked");
+        state.remove_from_isr_and_elr(3);
         assert_eq!(state.isr, [3]);
     }
 }

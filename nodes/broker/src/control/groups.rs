@@ -11,14 +11,14 @@ use bytes::Bytes;
 use host::{Mono, Mutex};
 use kafka_protocol::ResponseError;
 
-use super::command::{Command, CommandResult};
-use super::{Control, METADATA_GROUP};
-use crate::groups::entry::Entry;
+use super::command::{CommandResult, MetadataCommand};
+use super::{ControlPlane, METADATA_RAFT_GROUP};
+use crate::groups::entry::GroupLogEntry;
 use crate::groups::store::GroupStore;
-use crate::rules::Plants;
+use crate::rules::InjectedBugs;
 
 /// The maximum interval between updates of the idle time of empty groups.
-const MAX_AGE_STEP: Duration = Duration::from_secs(600);
+const MAX_IDLE_UPDATE_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A handle to the group store. Clones share the same store.
 #[derive(Clone, Default)]
@@ -38,12 +38,17 @@ impl SharedGroupStore {
 
 /// The start of the time that the controller has not yet added to the idle time of empty groups.
 #[derive(Debug, Default)]
-pub(super) struct IdleTimer(Option<Mono>);
+pub(super) struct GroupIdleTimer(Option<Mono>);
 
-impl IdleTimer {
+impl GroupIdleTimer {
     /// Returns the elapsed time to record in the log, once at least `step` has passed. The timer
     /// runs only while `has_empty_groups` is true.
-    fn advance(&mut self, now: Mono, has_empty_groups: bool, step: Duration) -> Option<Duration> {
+    fn take_elapsed(
+        &mut self,
+        now: Mono,
+        has_empty_groups: bool,
+        step: Duration,
+    ) -> Option<Duration> {
         let since = has_empty_groups.then(|| *self.0.get_or_insert(now));
         self.0 = since;
         let elapsed = now.since(since?);
@@ -54,22 +59,22 @@ impl IdleTimer {
     }
 }
 
-impl Control {
+impl ControlPlane {
     /// The consumer group state built from the metadata log.
     pub(crate) fn group_store(&self) -> &SharedGroupStore {
         &self.group_store
     }
 
     /// The injected bugs that are enabled.
-    pub(crate) fn bugs(&self) -> Plants {
+    pub(crate) fn bugs(&self) -> InjectedBugs {
         self.bugs
     }
 
     /// Waits until this broker has applied everything that was acknowledged anywhere before the
     /// call. Fails unless this broker is the controller.
     pub(crate) async fn read_barrier(&self) -> Result<(), ResponseError> {
-        let read = self.raft().read(METADATA_GROUP);
-        match self.host.clock().within(self.request_timeout(), read).await {
+        let read = self.raft().read(METADATA_RAFT_GROUP);
+        match self.host.clock().timeout(self.request_timeout(), read).await {
             Some(Ok(())) => Ok(()),
             Some(Err(_)) => Err(ResponseError::NotCoordinator),
             None => Err(ResponseError::CoordinatorNotAvailable),
@@ -78,29 +83,37 @@ impl Control {
 
     /// Appends a group entry to the metadata log. An error means either that the group store
     /// rejected the entry or that the outcome is unknown.
-    pub(crate) async fn append_group_entry(&self, entry: &Entry) -> Result<(), ResponseError> {
+    pub(crate) async fn append_group_entry(
+        &self,
+        entry: &GroupLogEntry,
+    ) -> Result<(), ResponseError> {
         let bytes: Bytes = entry.encode().into();
-        let command = Command::Group { kind: bytes[0] };
+        let command = MetadataCommand::ApplyGroupEntry { kind: bytes[0] };
         match self.propose_with_payload(&command, bytes).await {
-            CommandResult::Refused { code } => Err(match ResponseError::try_from_code(code) {
-                Some(ResponseError::NotController) | None => ResponseError::NotCoordinator,
-                Some(ResponseError::RequestTimedOut) => ResponseError::CoordinatorNotAvailable,
-                Some(why) => why,
-            }),
+            CommandResult::Rejected { error_code } => {
+                Err(match ResponseError::try_from_code(error_code) {
+                    Some(ResponseError::NotController) | None => ResponseError::NotCoordinator,
+                    Some(ResponseError::RequestTimedOut) => ResponseError::CoordinatorNotAvailable,
+                    Some(why) => why,
+                })
+            }
             _ => Ok(()),
         }
     }
 
     /// Adds the elapsed time to the idle time of empty groups.
-    pub(super) async fn age_groups(&self, age: &mut IdleTimer) {
+    pub(super) async fn age_empty_groups(&self, age: &mut GroupIdleTimer) {
         let retention = self.config.offsets_retention;
         let has_empty_groups = self.group_store.with(GroupStore::has_empty_groups);
-        let step = (retention / 100).min(MAX_AGE_STEP);
-        if let Some(elapsed) = age.advance(self.host.now(), has_empty_groups, step) {
+        let step = (retention / 100).min(MAX_IDLE_UPDATE_INTERVAL);
+        if let Some(elapsed) = age.take_elapsed(self.host.now(), has_empty_groups, step) {
             let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
             // Errors are ignored: the next controller continues from the idle times in the log.
             let _ = self
-                .append_group_entry(&Entry::Age { by_ms: ms(elapsed), most_ms: ms(retention) })
+                .append_group_entry(&GroupLogEntry::AgeEmptyGroups {
+                    elapsed_ms: ms(elapsed),
+                    max_idle_ms: ms(retention),
+                })
                 .await;
         }
     }
@@ -112,14 +125,14 @@ mod tests {
 
     #[test]
     fn idle_timer_runs_only_while_a_group_is_empty() {
-        let mut age = IdleTimer::default();
+        let mut age = GroupIdleTimer::default();
         let step = Duration::from_secs(10);
         let at = |s: u64| Mono(s * 1_000_000_000);
         let steps: Vec<Option<u64>> =
             [(5, true), (14, true), (15, true), (16, false), (90, true), (99, true), (101, true)]
                 .into_iter()
                 .map(|(s, has_empty_groups)| {
-                    age.advance(at(s), has_empty_groups, step).map(|elapsed| elapsed.as_secs())
+                    age.take_elapsed(at(s), has_empty_groups, step).map(|elapsed| elapsed.as_secs())
                 })
                 .collect();
         assert_eq!(steps, [None, None, Some(10), None, None, None, Some(11)]);

@@ -1,5 +1,5 @@
 //! The cluster metadata: the brokers and their liveness, the topics, each partition's leader,
-//! leader epoch and ISR, and the next producer id. [`Image::apply`] is the only way to change it,
+//! leader epoch and ISR, and the next producer id. [`MetadataImage::apply`] is the only way to change it,
 //! and is a pure function of the image and the command. All controller decisions are made here, so
 //! a deposed controller can at worst propose a command that the image rejects.
 //!
@@ -25,13 +25,13 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::command::{Command, CommandResult, ElectionPolicy, MAX_V1_PARTITIONS};
-use super::settings::Settings;
+use super::command::{CommandResult, ElectionPolicy, MAX_V1_PARTITIONS, MetadataCommand};
+use super::settings::TopicOverrides;
 use crate::place::PartitionId;
 
 /// A broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Broker {
+pub(crate) struct BrokerRegistration {
     /// The broker epoch, which increases with each registration.
     pub(crate) epoch: i64,
     /// Whether the broker is fenced. A fenced broker leads no partition, and stays in an ISR only
@@ -41,7 +41,7 @@ pub(crate) struct Broker {
     pub(crate) incarnation: u128,
     /// The index of the log entry that last changed this registration. The broker must have applied
     /// that entry before it can be unfenced.
-    pub(crate) changed_at: u64,
+    pub(crate) last_change_index: u64,
 }
 
 /// A partition's replicas, leader and epochs.
@@ -53,7 +53,7 @@ pub(crate) struct PartitionState {
     pub(crate) isr: Vec<i32>,
     /// Replicas outside the ISR that still have every record below the high watermark (see
     /// `eligible_replicas`).
-    pub(crate) eligible: Vec<i32>,
+    pub(crate) eligible_replicas: Vec<i32>,
     /// The leader, or -1.
     pub(crate) leader: i32,
     /// Increases with each leader change, and when the leader restarts.
@@ -61,43 +61,43 @@ pub(crate) struct PartitionState {
     /// Increases with every change except watermark updates.
     pub(crate) partition_epoch: i32,
     /// Whether the leader was out of sync when it was elected.
-    pub(crate) unclean: bool,
+    pub(crate) elected_unclean: bool,
     /// The last high watermark reported to the metadata.
-    pub(crate) watermark: i64,
+    pub(crate) high_watermark: i64,
 }
 
 /// A topic's settings and partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Topic {
+pub(crate) struct TopicImage {
     /// The index of the log entry that created the topic.
     pub(crate) id: u64,
     /// The initial leader epoch of the topic's partitions. 0 if no topic had been deleted before
     /// this one was created.
-    pub(crate) first_epoch: i32,
+    pub(crate) initial_leader_epoch: i32,
     /// The topic's setting overrides.
-    pub(crate) settings: Settings,
+    pub(crate) settings: TopicOverrides,
     /// The partitions, by partition index.
     pub(crate) partitions: Vec<Arc<PartitionState>>,
 }
 
 /// The complete cluster metadata. Clones share the topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Image {
+pub(crate) struct MetadataImage {
     /// The registered brokers, by id.
-    pub(crate) brokers: BTreeMap<i32, Broker>,
+    pub(crate) brokers: BTreeMap<i32, BrokerRegistration>,
     /// The topics, by name.
-    pub(crate) topics: BTreeMap<Arc<str>, Arc<Topic>>,
+    pub(crate) topics: BTreeMap<Arc<str>, Arc<TopicImage>>,
     /// The first unallocated producer id.
-    pub(crate) next_producer: i64,
+    pub(crate) next_producer_id: i64,
     /// The index of the last applied log entry.
-    pub(crate) applied: u64,
+    pub(crate) applied_index: u64,
     /// The initial leader epoch of new partitions. Each topic deletion raises it above every leader
     /// epoch that the deleted topic used.
-    pub(crate) first_epoch: i32,
+    pub(crate) initial_leader_epoch: i32,
     /// The minimum ISR size for the high watermark to advance, if brokers are distrusted after an
     /// unclean shutdown. Otherwise 0.
     pub(crate) strict_min_isr: u8,
-    names: BTreeMap<u64, Arc<str>>,
+    topic_names_by_id: BTreeMap<u64, Arc<str>>,
     /// The total number of partitions across all topics.
     partition_count: u32,
     hash: u64,
@@ -105,48 +105,62 @@ pub(crate) struct Image {
 
 /// The effect of a log entry on the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum ImageChange {
     Nothing,
     /// Only watermarks changed, so waiters are not woken.
-    Watermark,
+    WatermarksOnly,
     Structure,
 }
 
-pub(super) fn rejected(error: ResponseError) -> CommandResult {
-    CommandResult::Refused { code: error.code() }
+pub(super) fn rejected_result(error: ResponseError) -> CommandResult {
+    CommandResult::Rejected { error_code: error.code() }
 }
 
-fn mix(numbers: impl IntoIterator<Item = u64>) -> u64 {
+fn hash_numbers(numbers: impl IntoIterator<Item = u64>) -> u64 {
     numbers.into_iter().fold(0x9e37_79b9_7f4a_7c15, |hash, number| {
         let hash = (hash ^ number).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         hash ^ (hash >> 29)
     })
 }
 
-impl Broker {
+impl BrokerRegistration {
     fn hash(&self, id: i32) -> u64 {
         let high = (self.incarnation >> 64) as u64;
         let low = self.incarnation as u64;
-        mix([1, id as u64, self.epoch as u64, u64::from(self.fenced), high, low, self.changed_at])
+        hash_numbers([
+            1,
+            id as u64,
+            self.epoch as u64,
+            u64::from(self.fenced),
+            high,
+            low,
+            self.last_change_index,
+        ])
     }
 }
 
 impl PartitionState {
     fn hash(&self, topic: u64, partition: usize) -> u64 {
         let epochs = [self.leader, self.leader_epoch, self.partition_epoch];
-        let numbers = [2, topic, partition as u64, u64::from(self.unclean), self.watermark as u64]
-            .into_iter()
-            .chain(epochs.map(|n| n as u64))
-            .chain(self.replicas.iter().map(|b| *b as u64))
-            .chain([u64::MAX])
-            .chain(self.isr.iter().map(|b| *b as u64))
-            // The separator (-1) is not a valid broker id.
-            .chain(self.eligible.iter().flat_map(|b| [u64::MAX, *b as u64]));
-        mix(numbers)
+        let numbers = [
+            2,
+            topic,
+            partition as u64,
+            u64::from(self.elected_unclean),
+            self.high_watermark as u64,
+        ]
+        .into_iter()
+        .chain(epochs.map(|n| n as u64))
+        .chain(self.replicas.iter().map(|b| *b as u64))
+        .chain([u64::MAX])
+        .chain(self.isr.iter().map(|b| *b as u64))
+        // The separator (-1) is not a valid broker id.
+        .chain(self.eligible_replicas.iter().flat_map(|b| [u64::MAX, *b as u64]));
+        hash_numbers(numbers)
     }
 
     /// Picks a live replica other than `excluded` as leader, if the election policy allows one.
-    fn elect(
+    fn choose_leader(
         &self,
         is_alive: impl Fn(i32) -> bool,
         election: ElectionPolicy,
@@ -155,11 +169,13 @@ impl PartitionState {
         let candidates =
             || self.replicas.iter().copied().filter(|r| *r != excluded && is_alive(*r));
         let clean = candidates().find(|r| self.isr.contains(r));
-        let clean = clean.or_else(|| candidates().find(|r| self.eligible.contains(r)));
+        let clean = clean.or_else(|| candidates().find(|r| self.eligible_replicas.contains(r)));
         match election {
             ElectionPolicy::Clean => clean,
             ElectionPolicy::Unclean => clean.or_else(|| candidates().next()),
-            ElectionPolicy::Any => candidates().min_by_key(|replica| self.isr.contains(replica)),
+            ElectionPolicy::PreferOutOfSync => {
+                candidates().min_by_key(|replica| self.isr.contains(replica))
+            }
         }
     }
 
@@ -168,9 +184,9 @@ impl PartitionState {
         self.leader = leader;
         self.leader_epoch += 1;
         self.partition_epoch += 1;
-        self.unclean = leader >= 0 && !self.has_all_committed(leader);
-        if self.unclean {
-            self.eligible.clear();
+        self.elected_unclean = leader >= 0 && !self.has_all_committed(leader);
+        if self.elected_unclean {
+            self.eligible_replicas.clear();
             self.isr = vec![leader];
         } else if leader >= 0 && !self.isr.contains(&leader) {
             self.set_isr(vec![leader], usize::MAX);
@@ -178,32 +194,32 @@ impl PartitionState {
     }
 }
 
-impl Topic {
+impl TopicImage {
     /// Returns a value that distinguishes this topic from earlier topics with the same name: its
     /// id, or 0 if there cannot have been any.
     pub(crate) fn incarnation(&self) -> u64 {
-        if self.first_epoch > 0 { self.id } else { 0 }
+        if self.initial_leader_epoch > 0 { self.id } else { 0 }
     }
 
     fn hash(&self, name: &str) -> u64 {
         let name_bytes = name.bytes().map(u64::from);
-        let mut hash = mix([3, self.id].into_iter().chain(name_bytes));
-        if self.first_epoch > 0 || !self.settings.is_empty() {
-            let header = [4, self.id, self.first_epoch as u64].into_iter();
-            hash = hash.wrapping_add(mix(header.chain(self.settings.hash_input())));
+        let mut hash = hash_numbers([3, self.id].into_iter().chain(name_bytes));
+        if self.initial_leader_epoch > 0 || !self.settings.is_empty() {
+            let header = [4, self.id, self.initial_leader_epoch as u64].into_iter();
+            hash = hash.wrapping_add(hash_numbers(header.chain(self.settings.hash_input())));
         }
         let partitions = self.partitions.iter().enumerate();
         partitions.fold(hash, |hash, (number, p)| hash.wrapping_add(p.hash(self.id, number)))
     }
 }
 
-impl Image {
+impl MetadataImage {
     /// A hash that is equal for equal images.
     pub(crate) fn hash(&self) -> u64 {
-        let first_epoch = u64::from(self.first_epoch.unsigned_abs()) << 40;
+        let first_epoch = u64::from(self.initial_leader_epoch.unsigned_abs()) << 40;
         let min_isr = u64::from(self.strict_min_isr) << 56;
         self.hash
-            .wrapping_add(self.next_producer as u64)
+            .wrapping_add(self.next_producer_id as u64)
             .wrapping_add(first_epoch)
             .wrapping_add(min_isr)
     }
@@ -215,7 +231,7 @@ impl Image {
 
     /// Looks up a topic's name by its id.
     pub(crate) fn topic_name(&self, topic: u64) -> Option<&Arc<str>> {
-        self.names.get(&topic)
+        self.topic_names_by_id.get(&topic)
     }
 
     /// Whether the broker is registered and not fenced.
@@ -228,18 +244,18 @@ impl Image {
         self.partition_count
     }
 
-    pub(super) fn set_broker(&mut self, id: i32, broker: Broker) {
+    pub(super) fn set_broker(&mut self, id: i32, broker: BrokerRegistration) {
         self.hash = self.hash.wrapping_add(broker.hash(id));
         if let Some(old) = self.brokers.insert(id, broker) {
             self.hash = self.hash.wrapping_sub(old.hash(id));
         }
     }
 
-    pub(super) fn add_topic(&mut self, name: Arc<str>, topic: impl Into<Arc<Topic>>) {
+    pub(super) fn add_topic(&mut self, name: Arc<str>, topic: impl Into<Arc<TopicImage>>) {
         let topic = topic.into();
         self.hash = self.hash.wrapping_add(topic.hash(&name));
         self.partition_count += topic.partitions.len() as u32;
-        self.names.insert(topic.id, name.clone());
+        self.topic_names_by_id.insert(topic.id, name.clone());
         self.topics.insert(name, topic);
     }
 
@@ -247,9 +263,10 @@ impl Image {
     pub(super) fn take_topic(
         &mut self,
         topic: u64,
-    ) -> Result<(Arc<str>, Arc<Topic>), CommandResult> {
-        let removed = self.names.remove(&topic).and_then(|name| self.topics.remove_entry(&name));
-        let unknown = || rejected(ResponseError::UnknownTopicOrPartition);
+    ) -> Result<(Arc<str>, Arc<TopicImage>), CommandResult> {
+        let removed =
+            self.topic_names_by_id.remove(&topic).and_then(|name| self.topics.remove_entry(&name));
+        let unknown = || rejected_result(ResponseError::UnknownTopicOrPartition);
         let (name, topic) = removed.ok_or_else(unknown)?;
         self.hash = self.hash.wrapping_sub(topic.hash(&name));
         self.partition_count -= topic.partitions.len() as u32;
@@ -276,15 +293,15 @@ impl Image {
     pub(super) fn raise_watermark_locally(&mut self, place: &PartitionId, end: i64) {
         let topic = self.topics.get_mut(&place.topic).map(Arc::make_mut);
         let state = topic.and_then(|topic| topic.partitions.get_mut(place.partition as usize));
-        if let Some(state) = state.filter(|state| state.watermark < end) {
-            Arc::make_mut(state).watermark = end;
+        if let Some(state) = state.filter(|state| state.high_watermark < end) {
+            Arc::make_mut(state).high_watermark = end;
         }
     }
 
     /// Calls `decide` for every partition and stores each new state that it returns.
     fn update_all_partitions(
         &mut self,
-        decide: impl Fn((&Image, usize), &PartitionState) -> Option<PartitionState>,
+        decide: impl Fn((&MetadataImage, usize), &PartitionState) -> Option<PartitionState>,
     ) {
         let mut changes = Vec::new();
         for (name, topic) in &self.topics {
@@ -301,69 +318,98 @@ impl Image {
 
     /// Applies the command of the log entry at `index`. The same image, index and command always
     /// produce the same image and result.
-    pub(crate) fn apply(&mut self, index: u64, command: &Command) -> (CommandResult, Change) {
-        self.applied = index;
+    pub(crate) fn apply(
+        &mut self,
+        index: u64,
+        command: &MetadataCommand,
+    ) -> (CommandResult, ImageChange) {
+        self.applied_index = index;
         let outcome = match command {
-            Command::Register {
+            MetadataCommand::RegisterBroker {
                 broker,
                 incarnation,
                 election,
-                keeps: keep_epoch,
-                empty: disk_empty,
-            } => Ok(self.register(
+                keep_leader_epochs: keep_epoch,
+                disk_empty,
+            } => Ok(self.register_broker(
                 index,
                 (*broker, *incarnation),
                 *election,
                 (*keep_epoch, *disk_empty),
             )),
-            Command::Fence { broker, epoch, election } => {
-                self.fence(index, (*broker, *epoch), *election)
+            MetadataCommand::FenceBroker { broker, broker_epoch: epoch, election } => {
+                self.fence_broker(index, (*broker, *epoch), *election)
             }
-            Command::Unfence { broker, epoch, election } => {
-                self.unfence(index, (*broker, *epoch), *election)
+            MetadataCommand::UnfenceBroker { broker, broker_epoch: epoch, election } => {
+                self.unfence_broker(index, (*broker, *epoch), *election)
             }
-            Command::Create { partitions, .. } if *partitions > MAX_V1_PARTITIONS => {
-                Err(rejected(ResponseError::InvalidPartitions))
+            MetadataCommand::CreateTopic { partitions, .. } if *partitions > MAX_V1_PARTITIONS => {
+                Err(rejected_result(ResponseError::InvalidPartitions))
             }
-            Command::Create { hosts, partitions, replication, name } => {
-                let settings = Settings::default();
-                self.create(index, name, *hosts, (*partitions, *replication), settings)
+            MetadataCommand::CreateTopic { host_count: hosts, partitions, replication, name } => {
+                let settings = TopicOverrides::default();
+                self.create_topic(index, name, *hosts, (*partitions, *replication), settings)
             }
-            Command::CreateWith { hosts, partitions, replication, settings, name } => {
-                self.create(index, name, *hosts, (*partitions, *replication), settings.clone())
+            MetadataCommand::CreateTopicV2 {
+                host_count: hosts,
+                partitions,
+                replication,
+                settings,
+                name,
+            } => self.create_topic(
+                index,
+                name,
+                *hosts,
+                (*partitions, *replication),
+                settings.clone(),
+            ),
+            MetadataCommand::DeleteTopic { topic_id: topic } => self.delete_topic(*topic),
+            MetadataCommand::CreatePartitions {
+                topic_id: topic,
+                host_count: hosts,
+                total_partitions: partitions,
+            } => self.grow_topic(*topic, *hosts, *partitions),
+            MetadataCommand::ConfigureTopic { topic_id: topic, changes } => {
+                self.configure_topic(*topic, changes)
             }
-            Command::Delete { topic } => self.delete(*topic),
-            Command::Extend { topic, hosts, partitions } => {
-                self.extend(*topic, *hosts, *partitions)
-            }
-            Command::Configure { topic, changes } => self.configure(*topic, changes),
-            Command::Distrust { needs } => {
+            MetadataCommand::SetStrictMinIsr { min_isr: needs } => {
                 self.strict_min_isr = *needs;
                 self.update_all_partitions(|_, state| {
-                    let eligible = Vec::new();
-                    (!state.eligible.is_empty())
-                        .then(|| PartitionState { eligible, ..state.clone() })
+                    let eligible_replicas = Vec::new();
+                    (!state.eligible_replicas.is_empty())
+                        .then(|| PartitionState { eligible_replicas, ..state.clone() })
                 });
                 Ok(CommandResult::Done { changed: true })
             }
-            Command::Alter { .. } => self.alter_isr(command),
+            MetadataCommand::AlterIsr { .. } => self.alter_isr(command),
             // Group entries are applied to the group store instead.
-            Command::Group { .. } => Err(rejected(ResponseError::InvalidRequest)),
-            Command::Watermarks { ends } => return self.raise_watermarks(ends),
-            Command::Ids { broker, epoch, count, afresh } => {
+            MetadataCommand::ApplyGroupEntry { .. } => {
+                Err(rejected_result(ResponseError::InvalidRequest))
+            }
+            MetadataCommand::RaiseWatermarks { watermarks: ends } => {
+                return self.raise_watermarks(ends);
+            }
+            MetadataCommand::AllocateProducerIds {
+                broker,
+                broker_epoch: epoch,
+                count,
+                restart_from_zero: afresh,
+            } => {
                 let outcome = self.allocate_producer_ids((*broker, *epoch), *count, *afresh);
-                return (outcome.unwrap_or_else(|rejection| rejection), Change::Nothing);
+                return (outcome.unwrap_or_else(|rejection| rejection), ImageChange::Nothing);
             }
         };
         let outcome = outcome.unwrap_or_else(|rejection| rejection);
         let change = match outcome {
-            CommandResult::Refused { code } if code == ResponseError::IneligibleReplica.code() => {
-                Change::Structure
+            CommandResult::Rejected { error_code: code }
+                if code == ResponseError::IneligibleReplica.code() =>
+            {
+                ImageChange::Structure
             }
-            CommandResult::Done { changed: false } | CommandResult::Refused { .. } => {
-                Change::Nothing
+            CommandResult::Done { changed: false } | CommandResult::Rejected { .. } => {
+                ImageChange::Nothing
             }
-            _ => Change::Structure,
+            _ => ImageChange::Structure,
         };
         (outcome, change)
     }
@@ -371,7 +417,7 @@ impl Image {
     /// Registers one boot of a broker. If it found no log, it is removed from every ISR that has
     /// another member. A pending request to add it to an ISR is based on the lost log, so it is
     /// invalidated (KIP-903).
-    fn register(
+    fn register_broker(
         &mut self,
         index: u64,
         (id, incarnation): (i32, u128),
@@ -379,10 +425,13 @@ impl Image {
         (keep_epoch, disk_empty): (bool, bool),
     ) -> CommandResult {
         if let Some(registered) = self.brokers.get(&id).filter(|b| b.incarnation == incarnation) {
-            return CommandResult::Registered { epoch: registered.epoch };
+            return CommandResult::Registered { broker_epoch: registered.epoch };
         }
         let epoch = index as i64;
-        self.set_broker(id, Broker { epoch, fenced: false, incarnation, changed_at: index });
+        self.set_broker(
+            id,
+            BrokerRegistration { epoch, fenced: false, incarnation, last_change_index: index },
+        );
         self.update_all_partitions(|(image, _), state| {
             let was_leader = state.leader == id;
             let mut new = state.clone();
@@ -391,11 +440,11 @@ impl Image {
             }
             if disk_empty && state.replicas.contains(&id) {
                 new.partition_epoch += 1;
-                new.distrust(id);
+                new.remove_from_isr_and_elr(id);
             }
             if state.leader < 0 || was_leader {
                 let excluded = if was_leader { id } else { -1 };
-                let next = new.elect(|replica| image.is_alive(replica), election, excluded);
+                let next = new.choose_leader(|replica| image.is_alive(replica), election, excluded);
                 // If only an offline replica has all committed records, the partition stays
                 // leaderless.
                 let next = next.or((was_leader && new.has_all_committed(id)).then_some(id));
@@ -405,13 +454,13 @@ impl Image {
             }
             (new != *state).then_some(new)
         });
-        CommandResult::Registered { epoch }
+        CommandResult::Registered { broker_epoch: epoch }
     }
 
     /// Returns the broker's registration, or an error if `epoch` is not its current broker epoch.
-    fn registered_broker(&self, id: i32, epoch: i64) -> Result<&Broker, CommandResult> {
+    fn registered_broker(&self, id: i32, epoch: i64) -> Result<&BrokerRegistration, CommandResult> {
         let registered = self.brokers.get(&id).filter(|broker| broker.epoch == epoch);
-        registered.ok_or_else(|| rejected(ResponseError::StaleBrokerEpoch))
+        registered.ok_or_else(|| rejected_result(ResponseError::StaleBrokerEpoch))
     }
 
     /// Fences or unfences the broker with the given epoch. If nothing changes, returns the
@@ -426,12 +475,12 @@ impl Image {
         if registered.fenced == fenced {
             return Err(CommandResult::Done { changed: false });
         }
-        let broker = Broker { fenced, changed_at: index, ..registered.clone() };
+        let broker = BrokerRegistration { fenced, last_change_index: index, ..registered.clone() };
         self.set_broker(id, broker);
         Ok(())
     }
 
-    fn fence(
+    fn fence_broker(
         &mut self,
         index: u64,
         (id, epoch): (i32, i64),
@@ -450,7 +499,7 @@ impl Image {
                 new.partition_epoch += 1;
             }
             if state.leader == id {
-                let next = new.elect(|replica| image.is_alive(replica), election, id);
+                let next = new.choose_leader(|replica| image.is_alive(replica), election, id);
                 new.set_leader(next.unwrap_or(-1));
             }
             Some(new)
@@ -458,7 +507,7 @@ impl Image {
         Ok(CommandResult::Done { changed: true })
     }
 
-    fn unfence(
+    fn unfence_broker(
         &mut self,
         index: u64,
         broker: (i32, i64),
@@ -469,7 +518,7 @@ impl Image {
             if state.leader >= 0 {
                 return None;
             }
-            let next = state.elect(|replica| image.is_alive(replica), election, -1)?;
+            let next = state.choose_leader(|replica| image.is_alive(replica), election, -1)?;
             let mut new = state.clone();
             new.set_leader(next);
             Some(new)
@@ -477,9 +526,9 @@ impl Image {
         Ok(CommandResult::Done { changed: true })
     }
 
-    fn alter_isr(&mut self, command: &Command) -> Result<CommandResult, CommandResult> {
-        let Command::Alter {
-            topic,
+    fn alter_isr(&mut self, command: &MetadataCommand) -> Result<CommandResult, CommandResult> {
+        let MetadataCommand::AlterIsr {
+            topic_id,
             partition,
             broker,
             broker_epoch,
@@ -488,29 +537,29 @@ impl Image {
             isr,
         } = command
         else {
-            return Err(rejected(ResponseError::InvalidRequest));
+            return Err(rejected_result(ResponseError::InvalidRequest));
         };
         self.registered_broker(*broker, *broker_epoch)?;
-        let name = self.names.get(topic).cloned();
-        let name = name.ok_or_else(|| rejected(ResponseError::UnknownTopicId))?;
-        let unknown = || rejected(ResponseError::UnknownTopicOrPartition);
+        let name = self.topic_names_by_id.get(topic_id).cloned();
+        let name = name.ok_or_else(|| rejected_result(ResponseError::UnknownTopicId))?;
+        let unknown = || rejected_result(ResponseError::UnknownTopicOrPartition);
         let state = self.partition(&name, *partition).ok_or_else(unknown)?;
         if state.leader != *broker || *leader_epoch != state.leader_epoch {
-            return Err(rejected(ResponseError::FencedLeaderEpoch));
+            return Err(rejected_result(ResponseError::FencedLeaderEpoch));
         }
         let mut requested = isr.clone();
         requested.sort_unstable_by_key(|b| state.replicas.iter().position(|r| r == b));
         requested.dedup();
         let has_non_replicas = requested.iter().any(|replica| !state.replicas.contains(replica));
         if has_non_replicas || !requested.contains(broker) {
-            return Err(rejected(ResponseError::InvalidRequest));
+            return Err(rejected_result(ResponseError::InvalidRequest));
         }
         let mut current = state.isr.clone();
         current.sort_unstable_by_key(|b| state.replicas.iter().position(|r| r == b));
         // Accept a request that is already in effect, such as a retry after a lost response.
         if requested != current {
             if *partition_epoch != state.partition_epoch {
-                return Err(rejected(ResponseError::InvalidUpdateVersion));
+                return Err(rejected_result(ResponseError::InvalidUpdateVersion));
             }
             if requested.iter().any(|replica| !self.is_alive(*replica)) {
                 // A duplicate of this request may be in flight. Bump the epoch so that it is not
@@ -518,7 +567,7 @@ impl Image {
                 self.update_partition(&name, *partition as usize, |state| {
                     state.partition_epoch += 1
                 });
-                return Err(rejected(ResponseError::IneligibleReplica));
+                return Err(rejected_result(ResponseError::IneligibleReplica));
             }
             let min_isr = self.topics.get(&name).map_or(0, |topic| self.strict_min_isr_of(topic));
             self.update_partition(&name, *partition as usize, |state| {
@@ -528,20 +577,27 @@ impl Image {
         }
         let state = self.partition(&name, *partition).ok_or_else(unknown)?;
         let PartitionState { leader, leader_epoch, partition_epoch, .. } = *state;
-        Ok(CommandResult::Altered { leader, leader_epoch, partition_epoch, isr: state.isr.clone() })
+        Ok(CommandResult::IsrAltered {
+            leader,
+            leader_epoch,
+            partition_epoch,
+            isr: state.isr.clone(),
+        })
     }
 
     /// Raises the high watermarks of the given partitions, skipping unknown ones.
-    fn raise_watermarks(&mut self, watermarks: &[(u64, u32, i64)]) -> (CommandResult, Change) {
+    fn raise_watermarks(&mut self, watermarks: &[(u64, u32, i64)]) -> (CommandResult, ImageChange) {
         let mut changed = false;
         for (topic, partition, end) in watermarks {
-            let Some(name) = self.names.get(topic).cloned() else { continue };
-            if self.partition(&name, *partition).is_some_and(|state| state.watermark < *end) {
-                self.update_partition(&name, *partition as usize, |state| state.watermark = *end);
+            let Some(name) = self.topic_names_by_id.get(topic).cloned() else { continue };
+            if self.partition(&name, *partition).is_some_and(|state| state.high_watermark < *end) {
+                self.update_partition(&name, *partition as usize, |state| {
+                    state.high_watermark = *end
+                });
                 changed = true;
             }
         }
-        let change = if changed { Change::Watermark } else { Change::Nothing };
+        let change = if changed { ImageChange::WatermarksOnly } else { ImageChange::Nothing };
         (CommandResult::Done { changed }, change)
     }
 
@@ -552,9 +608,10 @@ impl Image {
         from_zero: bool,
     ) -> Result<CommandResult, CommandResult> {
         self.registered_broker(id, epoch)?;
-        let first = if from_zero { 0 } else { self.next_producer };
-        let next = first.checked_add(i64::from(count));
-        self.next_producer = next.ok_or_else(|| rejected(ResponseError::UnknownServerError))?;
-        Ok(CommandResult::Ids { first })
+        let first_id = if from_zero { 0 } else { self.next_producer_id };
+        let next = first_id.checked_add(i64::from(count));
+        self.next_producer_id =
+            next.ok_or_else(|| rejected_result(ResponseError::UnknownServerError))?;
+        Ok(CommandResult::ProducerIdsAllocated { first_id })
     }
 }

@@ -6,52 +6,64 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use proptest::prelude::*;
 
-use super::command::{Command, CommandResult, ElectionPolicy};
+use super::command::{CommandResult, ElectionPolicy, MetadataCommand};
 use super::encoding;
-use super::image::{Image, PartitionState, rejected};
-use super::settings::Settings;
+use super::image::{MetadataImage, PartitionState, rejected_result};
+use super::settings::TopicOverrides;
 
-const HOSTS: i32 = 4;
+const HOST_COUNT: i32 = 4;
 
-const NAMES: [&str; 3] = ["a", "b", "c.d-e_F"];
+const TOPIC_NAMES: [&str; 3] = ["a", "b", "c.d-e_F"];
 
 /// Random bytes that select a command and its arguments.
-type Step = [u8; 10];
+type CommandSeed = [u8; 10];
 
 /// Builds a command whose ids and epochs are likely to be valid for `image`.
-fn command(image: &Image, step: &Step) -> Command {
+fn command_from_seed(image: &MetadataImage, step: &CommandSeed) -> MetadataCommand {
     let [kind, broker, name, partition, election, number, extra @ ..] = *step;
-    let broker = i32::from(broker) % HOSTS + 1;
-    let name = NAMES[usize::from(name) % 3];
+    let broker = i32::from(broker) % HOST_COUNT + 1;
+    let name = TOPIC_NAMES[usize::from(name) % 3];
     let partition = u32::from(partition) % 4;
-    let topic = image.topics.get(name).map_or(0, |topic| topic.id);
+    let topic_id = image.topics.get(name).map_or(0, |topic| topic.id);
     let election = if election % 5 > 0 { ElectionPolicy::Clean } else { ElectionPolicy::Unclean };
     let one_in = |chance: u8, number: u8| number.is_multiple_of(chance);
     let epoch_of =
         |broker: i32| image.brokers.get(&broker).map_or(1, |registered| registered.epoch);
-    let epoch = epoch_of(broker) - i64::from(one_in(10, extra[0]));
+    let broker_epoch = epoch_of(broker) - i64::from(one_in(10, extra[0]));
     match kind % 29 {
         0..3 => {
             let incarnation = u128::from(number % 6);
-            let empty = one_in(5, extra[0]);
-            Command::Register { broker, incarnation, election, keeps: false, empty }
+            let disk_empty = one_in(5, extra[0]);
+            MetadataCommand::RegisterBroker {
+                broker,
+                incarnation,
+                election,
+                keep_leader_epochs: false,
+                disk_empty,
+            }
         }
-        3..7 => Command::Fence { broker, epoch, election },
-        7..11 => Command::Unfence { broker, epoch, election },
+        3..7 => MetadataCommand::FenceBroker { broker, broker_epoch, election },
+        7..11 => MetadataCommand::UnfenceBroker { broker, broker_epoch, election },
         11..13 => {
-            let hosts = HOSTS as u8;
+            let host_count = HOST_COUNT as u8;
             let replication = number % 6;
             let name = name.into();
-            Command::Create { hosts, partitions: u32::from(extra[0] % 5), replication, name }
+            MetadataCommand::CreateTopic {
+                host_count,
+                partitions: u32::from(extra[0] % 5),
+                replication,
+                name,
+            }
         }
         13..19 => {
             let state = image.partition(name, partition);
             // The request often comes from the leader. The new ISR always includes the requester.
             let leader = state.map(|state| state.leader).filter(|id| *id > 0 && number % 2 > 0);
             let broker = leader.unwrap_or(broker);
-            let others = extra.iter().map(|id| i32::from(*id) % (HOSTS + 1)).filter(|id| *id > 0);
-            Command::Alter {
-                topic,
+            let others =
+                extra.iter().map(|id| i32::from(*id) % (HOST_COUNT + 1)).filter(|id| *id > 0);
+            MetadataCommand::AlterIsr {
+                topic_id,
                 partition,
                 broker,
                 broker_epoch: epoch_of(broker) - i64::from(one_in(10, extra[1])),
@@ -61,33 +73,39 @@ fn command(image: &Image, step: &Step) -> Command {
                 isr: others.chain([broker]).collect(),
             }
         }
-        19..21 => Command::Watermarks { ends: vec![(topic, partition, i64::from(number % 50))] },
-        21..23 => Command::Delete { topic },
-        23..25 => Command::Extend { topic, hosts: HOSTS as u8, partitions: u32::from(number % 8) },
+        19..21 => MetadataCommand::RaiseWatermarks {
+            watermarks: vec![(topic_id, partition, i64::from(number % 50))],
+        },
+        21..23 => MetadataCommand::DeleteTopic { topic_id },
+        23..25 => MetadataCommand::CreatePartitions {
+            topic_id,
+            host_count: HOST_COUNT as u8,
+            total_partitions: u32::from(number % 8),
+        },
         25 => {
-            let mut settings = Settings::default();
+            let mut settings = TopicOverrides::default();
             settings.apply(&[(extra[1] % 3, true, u64::from(extra[2]))]);
-            let hosts = HOSTS as u8;
+            let host_count = HOST_COUNT as u8;
             let replication = number % 6;
             let name = name.into();
             let partitions = u32::from(extra[0] % 5);
-            Command::CreateWith { hosts, partitions, replication, settings, name }
+            MetadataCommand::CreateTopicV2 { host_count, partitions, replication, settings, name }
         }
         26 => {
             let changes = vec![(number % 3, extra[0] % 3 > 0, u64::from(extra[1]))];
-            Command::Configure { topic, changes }
+            MetadataCommand::ConfigureTopic { topic_id, changes }
         }
-        _ => Command::Ids {
+        _ => MetadataCommand::AllocateProducerIds {
             broker,
-            epoch: epoch_of(broker),
+            broker_epoch: epoch_of(broker),
             count: 1 + 8 * u32::from(number),
-            afresh: false,
+            restart_from_zero: false,
         },
     }
 }
 
 /// Asserts the invariants that hold in every image.
-fn assert_invariants(image: &Image) {
+fn assert_invariants(image: &MetadataImage) {
     for topic in image.topics.values() {
         for state in &topic.partitions {
             assert!(!state.isr.is_empty(), "{state:?}");
@@ -101,9 +119,9 @@ fn assert_invariants(image: &Image) {
 }
 
 /// Asserts the invariants that hold between consecutive states of a partition.
-fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: &Command) {
+fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: &MetadataCommand) {
     assert_eq!(old.replicas, new.replicas);
-    assert!(new.watermark >= old.watermark);
+    assert!(new.high_watermark >= old.high_watermark);
     if old.leader != new.leader {
         assert_eq!(new.leader_epoch, old.leader_epoch + 1, "{old:?} {new:?}");
     }
@@ -113,40 +131,44 @@ fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: 
     }
     let elected = old.leader_epoch != new.leader_epoch && new.leader > 0;
     if elected {
-        assert_eq!(new.unclean, !old.isr.contains(&new.leader), "{old:?} {new:?} {command:?}");
+        assert_eq!(
+            new.elected_unclean,
+            !old.isr.contains(&new.leader),
+            "{old:?} {new:?} {command:?}"
+        );
         let clean = matches!(
             command,
-            Command::Register { election: ElectionPolicy::Clean, .. }
-                | Command::Fence { election: ElectionPolicy::Clean, .. }
-                | Command::Unfence { election: ElectionPolicy::Clean, .. }
+            MetadataCommand::RegisterBroker { election: ElectionPolicy::Clean, .. }
+                | MetadataCommand::FenceBroker { election: ElectionPolicy::Clean, .. }
+                | MetadataCommand::UnfenceBroker { election: ElectionPolicy::Clean, .. }
         );
-        assert!(!clean || !new.unclean, "{old:?} {new:?} {command:?}");
+        assert!(!clean || !new.elected_unclean, "{old:?} {new:?} {command:?}");
     }
 }
 
 proptest! {
     #[test]
     fn image_keeps_invariants_and_replays_deterministically(
-        steps in prop::collection::vec(any::<Step>(), 0..120), snapshot_at in 0usize..120,
+        steps in prop::collection::vec(any::<CommandSeed>(), 0..120), snapshot_at in 0usize..120,
     ) {
-        let mut image = Image::default();
+        let mut image = MetadataImage::default();
         let mut allocated = Vec::new();
         let mut log = Vec::new();
         let mut snapshot = None;
         for (number, step) in steps.iter().enumerate() {
             if number == snapshot_at {
-                snapshot = Some(encoding::encode(&image, None));
+                snapshot = Some(encoding::encode_snapshot(&image, None));
             }
             let index = number as u64 + 1;
-            let command = command(&image, step);
+            let command = command_from_seed(&image, step);
             let before = image.clone();
             let (outcome, _) = image.apply(index, &command);
             assert_invariants(&image);
             for (name, topic) in &before.topics {
                 let Some(after) = image.topics.get(name) else {
-                    prop_assert_eq!(&command, &Command::Delete { topic: topic.id });
+                    prop_assert_eq!(&command, &MetadataCommand::DeleteTopic { topic_id: topic.id });
                     let leader_epochs = topic.partitions.iter().map(|state| state.leader_epoch);
-                    prop_assert!(leader_epochs.max().unwrap() < image.first_epoch, "new topics start at a higher leader epoch");
+                    prop_assert!(leader_epochs.max().unwrap() < image.initial_leader_epoch, "new topics start at a higher leader epoch");
                     continue;
                 };
                 prop_assert!(after.id == topic.id && after.partitions.len() >= topic.partitions.len());
@@ -157,24 +179,24 @@ proptest! {
             let count = image.topics.values().map(|topic| topic.partitions.len() as u32).sum();
             prop_assert_eq!(image.partition_count(), count);
             let ineligible = ResponseError::IneligibleReplica.code();
-            if matches!(outcome, CommandResult::Refused { code } if code != ineligible) {
+            if matches!(outcome, CommandResult::Rejected { error_code } if error_code != ineligible) {
                 let mut same = before;
-                same.applied = index;
+                same.applied_index = index;
                 prop_assert_eq!(&image, &same, "a rejected command changes nothing");
             }
-            if let (CommandResult::Ids { first }, Command::Ids { count, .. }) = (&outcome, &command) {
-                allocated.push(*first..*first + i64::from(*count));
+            if let (CommandResult::ProducerIdsAllocated { first_id }, MetadataCommand::AllocateProducerIds { count, .. }) = (&outcome, &command) {
+                allocated.push(*first_id..*first_id + i64::from(*count));
             }
             log.push((index, command, outcome));
         }
         allocated.windows(2).for_each(|pair| assert!(pair[0].end <= pair[1].start, "{pair:?}"));
 
-        let bytes = encoding::encode(&image, None);
-        let (decoded, _) = encoding::decode(&bytes).expect("an encoded image should decode");
+        let bytes = encoding::encode_snapshot(&image, None);
+        let (decoded, _) = encoding::decode_snapshot(&bytes).expect("an encoded image should decode");
         prop_assert_eq!(&decoded, &image);
         prop_assert_eq!(decoded.hash(), image.hash());
-        let mut replayed = snapshot.map_or_else(Image::default, |s| encoding::decode(&s).unwrap().0);
-        let from = replayed.applied;
+        let mut replayed = snapshot.map_or_else(MetadataImage::default, |s| encoding::decode_snapshot(&s).unwrap().0);
+        let from = replayed.applied_index;
         for (index, command, outcome) in log.iter().filter(|(index, ..)| *index > from) {
             prop_assert_eq!(&replayed.apply(*index, command).0, outcome);
         }
@@ -184,97 +206,136 @@ proptest! {
 
     #[test]
     fn corrupt_snapshot_is_rejected_or_round_trips(
-        steps in prop::collection::vec(any::<Step>(), 0..60),
+        steps in prop::collection::vec(any::<CommandSeed>(), 0..60),
         at in any::<prop::sample::Index>(), flip in 1u8..=255,
     ) {
-        let mut image = Image::default();
+        let mut image = MetadataImage::default();
         for (number, step) in steps.iter().enumerate() {
-            let command = command(&image, step);
+            let command = command_from_seed(&image, step);
             image.apply(number as u64 + 1, &command);
         }
-        let mut bytes = encoding::encode(&image, None).to_vec();
-        prop_assert!(encoding::decode(&bytes[..bytes.len() - 1]).is_none());
+        let mut bytes = encoding::encode_snapshot(&image, None).to_vec();
+        prop_assert!(encoding::decode_snapshot(&bytes[..bytes.len() - 1]).is_none());
         let at = at.index(bytes.len());
         bytes[at] ^= flip;
-        if let Some(other) = encoding::decode(&bytes) {
+        if let Some(other) = encoding::decode_snapshot(&bytes) {
             let (other, groups) = other;
-            prop_assert_eq!(encoding::encode(&other, encoding::encode_groups(&groups)), bytes);
+            prop_assert_eq!(encoding::encode_snapshot(&other, encoding::encode_groups(&groups)), bytes);
         }
     }
 }
 
 /// Returns an image with three brokers, registered at log indexes 1 to 3, and a single-partition
 /// topic created at index 4.
-pub(super) fn cluster() -> Image {
-    let mut image = Image::default();
+pub(super) fn three_broker_image() -> MetadataImage {
+    let mut image = MetadataImage::default();
     for broker in 1..=3 {
-        image.apply(broker as u64, &boot(broker, broker as u128, ElectionPolicy::Clean));
+        image
+            .apply(broker as u64, &register_command(broker, broker as u128, ElectionPolicy::Clean));
     }
     let name: Arc<str> = "t".into();
-    let create = Command::Create { hosts: 3, partitions: 1, replication: 3, name };
-    assert_eq!(image.apply(4, &create).0, CommandResult::Created { topic: 4 });
+    let create =
+        MetadataCommand::CreateTopic { host_count: 3, partitions: 1, replication: 3, name };
+    assert_eq!(image.apply(4, &create).0, CommandResult::TopicCreated { topic_id: 4 });
     image
 }
 
-pub(super) fn boot(broker: i32, incarnation: u128, election: ElectionPolicy) -> Command {
-    Command::Register { broker, incarnation, election, keeps: false, empty: false }
+pub(super) fn register_command(
+    broker: i32,
+    incarnation: u128,
+    election: ElectionPolicy,
+) -> MetadataCommand {
+    MetadataCommand::RegisterBroker {
+        broker,
+        incarnation,
+        election,
+        keep_leader_epochs: false,
+        disk_empty: false,
+    }
 }
 
-/// Like `boot`, but for a broker whose disk was wiped.
-fn boot_with_empty_disk(broker: i32, incarnation: u128) -> Command {
+/// Like `register_command`, but for a broker whose disk was wiped.
+fn register_wiped_command(broker: i32, incarnation: u128) -> MetadataCommand {
     let election = ElectionPolicy::Clean;
-    Command::Register { broker, incarnation, election, keeps: false, empty: true }
+    MetadataCommand::RegisterBroker {
+        broker,
+        incarnation,
+        election,
+        keep_leader_epochs: false,
+        disk_empty: true,
+    }
 }
 
-fn fence(broker: i32, election: ElectionPolicy) -> Command {
-    Command::Fence { broker, epoch: i64::from(broker), election }
+fn fence_command(broker: i32, election: ElectionPolicy) -> MetadataCommand {
+    MetadataCommand::FenceBroker { broker, broker_epoch: i64::from(broker), election }
 }
 
-fn state(image: &Image) -> (i32, i32, Vec<i32>, bool) {
+fn partition_summary(image: &MetadataImage) -> (i32, i32, Vec<i32>, bool) {
     let state = image.partition("t", 0).unwrap();
-    (state.leader, state.leader_epoch, state.isr.clone(), state.unclean)
+    (state.leader, state.leader_epoch, state.isr.clone(), state.elected_unclean)
 }
 
-fn alter(by: (i32, i64), leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Command {
+fn alter_isr_command(
+    by: (i32, i64),
+    leader_epoch: i32,
+    partition_epoch: i32,
+    isr: &[i32],
+) -> MetadataCommand {
     let (broker, broker_epoch) = by;
     let isr = isr.to_vec();
-    let topic = 4;
+    let topic_id = 4;
     let partition = 0;
-    Command::Alter { topic, partition, broker, broker_epoch, leader_epoch, partition_epoch, isr }
+    MetadataCommand::AlterIsr {
+        topic_id,
+        partition,
+        broker,
+        broker_epoch,
+        leader_epoch,
+        partition_epoch,
+        isr,
+    }
 }
 
 #[test]
 fn snapshot_encoding_is_stable() {
-    assert_eq!(crc32c::crc32c(&encoding::encode(&cluster(), None)), 0xee64_2ef6);
+    assert_eq!(
+        crc32c::crc32c(&encoding::encode_snapshot(&three_broker_image(), None)),
+        0xee64_2ef6
+    );
 }
 
 #[test]
 fn recreated_topic_gets_new_id_and_leader_epoch() {
-    let mut image = cluster();
-    image.apply(5, &fence(1, ElectionPolicy::Clean));
-    assert_eq!(state(&image).1, 1);
+    let mut image = three_broker_image();
+    image.apply(5, &fence_command(1, ElectionPolicy::Clean));
+    assert_eq!(partition_summary(&image).1, 1);
     let before_delete = image.clone();
-    let unknown_topic = rejected(ResponseError::UnknownTopicOrPartition);
+    let unknown_topic = rejected_result(ResponseError::UnknownTopicOrPartition);
     assert_eq!(
-        image.apply(6, &Command::Delete { topic: 4 }).0,
+        image.apply(6, &MetadataCommand::DeleteTopic { topic_id: 4 }).0,
         CommandResult::Done { changed: true }
     );
-    assert_eq!(image.apply(7, &Command::Delete { topic: 4 }).0, unknown_topic);
+    assert_eq!(image.apply(7, &MetadataCommand::DeleteTopic { topic_id: 4 }).0, unknown_topic);
     assert!(image.topics.is_empty() && image.partition_count() == 0);
-    let create = Command::Create { hosts: 3, partitions: 1, replication: 3, name: "t".into() };
-    assert_eq!(image.apply(8, &create).0, CommandResult::Created { topic: 8 });
+    let create = MetadataCommand::CreateTopic {
+        host_count: 3,
+        partitions: 1,
+        replication: 3,
+        name: "t".into(),
+    };
+    assert_eq!(image.apply(8, &create).0, CommandResult::TopicCreated { topic_id: 8 });
     assert_eq!(
-        state(&image),
+        partition_summary(&image),
         (2, 2, vec![2, 3], false),
         "the new topic starts at an unused leader epoch"
     );
     assert_eq!((before_delete.topics["t"].incarnation(), image.topics["t"].incarnation()), (0, 8));
     assert_eq!(
-        image.apply(9, &alter((2, 2), 1, 1, &[2])).0,
-        rejected(ResponseError::UnknownTopicId)
+        image.apply(9, &alter_isr_command((2, 2), 1, 1, &[2])).0,
+        rejected_result(ResponseError::UnknownTopicId)
     );
-    let before_delete = encoding::encode(&before_delete, None);
-    let recreated = encoding::encode(&image, None);
+    let before_delete = encoding::encode_snapshot(&before_delete, None);
+    let recreated = encoding::encode_snapshot(&image, None);
     assert_eq!(
         (before_delete[0], recreated[0]),
         (1, 2),
@@ -284,39 +345,55 @@ fn recreated_topic_gets_new_id_and_leader_epoch() {
 
 #[test]
 fn topic_grows_but_never_shrinks() {
-    let mut image = cluster();
-    let mut extend = |index, partitions| {
-        image.apply(index, &Command::Extend { topic: 4, hosts: 3, partitions }).0
+    let mut image = three_broker_image();
+    let mut extend = |index, total_partitions| {
+        image
+            .apply(
+                index,
+                &MetadataCommand::CreatePartitions { topic_id: 4, host_count: 3, total_partitions },
+            )
+            .0
     };
-    let invalid = rejected(ResponseError::InvalidPartitions);
+    let invalid = rejected_result(ResponseError::InvalidPartitions);
     assert_eq!([extend(5, 0), extend(6, 1), extend(7, 1001)], [(); 3].map(|()| invalid.clone()));
     assert_eq!(extend(8, 4), CommandResult::Done { changed: true });
     let leaders: Vec<i32> = image.topics["t"].partitions.iter().map(|s| s.leader).collect();
     assert_eq!(leaders, [1, 2, 3, 1], "round-robin placement continues");
     assert!(image.topics["t"].partitions.iter().all(|state| state.replicas.len() == 3));
-    assert_eq!(encoding::encode(&image, None)[0], 1);
+    assert_eq!(encoding::encode_snapshot(&image, None)[0], 1);
 }
 
 #[test]
 fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
-    let mut image = cluster();
-    assert_eq!(state(&image), (1, 0, vec![1, 2, 3], false));
-    image.apply(5, &fence(1, ElectionPolicy::Clean));
-    assert_eq!(state(&image), (2, 1, vec![2, 3], false));
-    image.apply(6, &fence(3, ElectionPolicy::Clean));
-    assert_eq!(state(&image), (2, 1, vec![2], false), "fencing a follower causes no election");
-    image.apply(7, &fence(2, ElectionPolicy::Clean));
-    assert_eq!(state(&image), (-1, 2, vec![2], false), "the last ISR member stays in the ISR");
-    let unfence =
-        |broker: i32, election| Command::Unfence { broker, epoch: i64::from(broker), election };
+    let mut image = three_broker_image();
+    assert_eq!(partition_summary(&image), (1, 0, vec![1, 2, 3], false));
+    image.apply(5, &fence_command(1, ElectionPolicy::Clean));
+    assert_eq!(partition_summary(&image), (2, 1, vec![2, 3], false));
+    image.apply(6, &fence_command(3, ElectionPolicy::Clean));
+    assert_eq!(
+        partition_summary(&image),
+        (2, 1, vec![2], false),
+        "fencing a follower causes no election"
+    );
+    image.apply(7, &fence_command(2, ElectionPolicy::Clean));
+    assert_eq!(
+        partition_summary(&image),
+        (-1, 2, vec![2], false),
+        "the last ISR member stays in the ISR"
+    );
+    let unfence = |broker: i32, election| MetadataCommand::UnfenceBroker {
+        broker,
+        broker_epoch: i64::from(broker),
+        election,
+    };
     let mut unclean = image.clone();
     image.apply(8, &unfence(1, ElectionPolicy::Clean));
-    assert_eq!(state(&image), (-1, 2, vec![2], false));
+    assert_eq!(partition_summary(&image), (-1, 2, vec![2], false));
     image.apply(9, &unfence(2, ElectionPolicy::Clean));
-    assert_eq!(state(&image), (2, 3, vec![2], false));
+    assert_eq!(partition_summary(&image), (2, 3, vec![2], false));
     unclean.apply(8, &unfence(1, ElectionPolicy::Unclean));
     assert_eq!(
-        state(&unclean),
+        partition_summary(&unclean),
         (1, 3, vec![1], true),
         "only n2 had all records, so the election is unclean"
     );
@@ -324,29 +401,41 @@ fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
 
 #[test]
 fn restarted_leader_gets_new_epoch_or_is_replaced() {
-    let mut image = cluster();
-    let (answer, _) = image.apply(5, &boot(1, 9, ElectionPolicy::Clean));
-    assert_eq!(answer, CommandResult::Registered { epoch: 5 });
-    assert_eq!(state(&image), (2, 1, vec![1, 2, 3], false));
+    let mut image = three_broker_image();
+    let (answer, _) = image.apply(5, &register_command(1, 9, ElectionPolicy::Clean));
+    assert_eq!(answer, CommandResult::Registered { broker_epoch: 5 });
+    assert_eq!(partition_summary(&image), (2, 1, vec![1, 2, 3], false));
     let mut same = image.clone();
-    same.applied = 6;
+    same.applied_index = 6;
     assert_eq!(
-        image.apply(6, &boot(1, 9, ElectionPolicy::Clean)).0,
+        image.apply(6, &register_command(1, 9, ElectionPolicy::Clean)).0,
         answer,
         "a duplicate registration gets the same epoch"
     );
     assert_eq!(image, same);
-    image.apply(7, &fence(3, ElectionPolicy::Clean));
-    image.apply(8, &Command::Fence { broker: 1, epoch: 5, election: ElectionPolicy::Clean });
-    image.apply(9, &boot(2, 10, ElectionPolicy::Clean));
-    assert_eq!(state(&image), (2, 2, vec![2], false), "no other replica can lead");
+    image.apply(7, &fence_command(3, ElectionPolicy::Clean));
+    image.apply(
+        8,
+        &MetadataCommand::FenceBroker {
+            broker: 1,
+            broker_epoch: 5,
+            election: ElectionPolicy::Clean,
+        },
+    );
+    image.apply(9, &register_command(2, 10, ElectionPolicy::Clean));
+    assert_eq!(partition_summary(&image), (2, 2, vec![2], false), "no other replica can lead");
     let incarnation = 11;
     let election = ElectionPolicy::Clean;
-    let keep_epoch =
-        Command::Register { broker: 2, incarnation, election, keeps: true, empty: false };
+    let keep_epoch = MetadataCommand::RegisterBroker {
+        broker: 2,
+        incarnation,
+        election,
+        keep_leader_epochs: true,
+        disk_empty: false,
+    };
     image.apply(10, &keep_epoch);
     assert_eq!(
-        state(&image),
+        partition_summary(&image),
         (2, 2, vec![2], false),
         "the injected bug keeps the old leader epoch"
     );
@@ -354,109 +443,121 @@ fn restarted_leader_gets_new_epoch_or_is_replaced() {
 
 #[test]
 fn broker_with_empty_disk_leaves_isr() {
-    let mut image = cluster();
-    image.apply(5, &boot_with_empty_disk(2, 9));
-    assert_eq!(state(&image), (1, 0, vec![1, 3], false));
-    image.apply(6, &boot_with_empty_disk(1, 10));
-    assert_eq!(state(&image), (3, 1, vec![3], false), "the old leader is replaced");
-    image.apply(7, &boot_with_empty_disk(3, 11));
-    assert_eq!(state(&image), (3, 2, vec![3], false), "the last ISR member stays");
+    let mut image = three_broker_image();
+    image.apply(5, &register_wiped_command(2, 9));
+    assert_eq!(partition_summary(&image), (1, 0, vec![1, 3], false));
+    image.apply(6, &register_wiped_command(1, 10));
+    assert_eq!(partition_summary(&image), (3, 1, vec![3], false), "the old leader is replaced");
+    image.apply(7, &register_wiped_command(3, 11));
+    assert_eq!(partition_summary(&image), (3, 2, vec![3], false), "the last ISR member stays");
 }
 
 #[test]
 fn pending_isr_expansion_is_rejected_after_disk_loss() {
-    let mut image = cluster();
-    image.apply(5, &alter((1, 1), 0, 0, &[1, 3]));
-    let expand_isr = alter((1, 1), 0, 1, &[1, 2, 3]);
+    let mut image = three_broker_image();
+    image.apply(5, &alter_isr_command((1, 1), 0, 0, &[1, 3]));
+    let expand_isr = alter_isr_command((1, 1), 0, 1, &[1, 2, 3]);
     let mut intact = image.clone();
-    intact.apply(6, &boot(2, 9, ElectionPolicy::Clean));
+    intact.apply(6, &register_command(2, 9, ElectionPolicy::Clean));
     intact.apply(7, &expand_isr);
-    assert_eq!(state(&intact).2, [1, 2, 3], "n2 kept its log");
-    image.apply(6, &boot_with_empty_disk(2, 9));
-    assert_eq!(image.apply(7, &expand_isr).0, rejected(ResponseError::InvalidUpdateVersion));
-    assert_eq!(state(&image).2, [1, 3]);
+    assert_eq!(partition_summary(&intact).2, [1, 2, 3], "n2 kept its log");
+    image.apply(6, &register_wiped_command(2, 9));
+    assert_eq!(image.apply(7, &expand_isr).0, rejected_result(ResponseError::InvalidUpdateVersion));
+    assert_eq!(partition_summary(&image).2, [1, 3]);
 }
 
 #[test]
 fn injected_election_bug_picks_out_of_sync_replica() {
-    let mut image = cluster();
-    image.apply(5, &alter((1, 1), 0, 0, &[1, 3]));
-    assert_eq!(state(&image).2, [1, 3]);
+    let mut image = three_broker_image();
+    image.apply(5, &alter_isr_command((1, 1), 0, 0, &[1, 3]));
+    assert_eq!(partition_summary(&image).2, [1, 3]);
     let mut clean = image.clone();
-    image.apply(6, &fence(1, ElectionPolicy::Any));
-    assert_eq!(state(&image), (2, 1, vec![2], true));
-    clean.apply(6, &fence(1, ElectionPolicy::Unclean));
-    assert_eq!(state(&clean), (3, 1, vec![3], false), "an in-sync replica is alive");
+    image.apply(6, &fence_command(1, ElectionPolicy::PreferOutOfSync));
+    assert_eq!(partition_summary(&image), (2, 1, vec![2], true));
+    clean.apply(6, &fence_command(1, ElectionPolicy::Unclean));
+    assert_eq!(partition_summary(&clean), (3, 1, vec![3], false), "an in-sync replica is alive");
 }
 
 #[test]
 fn isr_change_requires_current_epochs() {
-    let mut image = cluster();
-    let accepted = |isr: &[i32], partition_epoch| CommandResult::Altered {
+    let mut image = three_broker_image();
+    let accepted = |isr: &[i32], partition_epoch| CommandResult::IsrAltered {
         leader: 1,
         leader_epoch: 0,
         partition_epoch,
         isr: isr.to_vec(),
     };
     let mut index = 4;
-    let mut apply = |command: &Command| {
+    let mut apply = |command: &MetadataCommand| {
         index += 1;
         image.apply(index, command).0
     };
-    assert_eq!(apply(&alter((1, 1), 0, 0, &[2, 1])), accepted(&[1, 2], 1));
+    assert_eq!(apply(&alter_isr_command((1, 1), 0, 0, &[2, 1])), accepted(&[1, 2], 1));
     assert_eq!(
-        apply(&alter((1, 1), 0, 0, &[1, 2])),
+        apply(&alter_isr_command((1, 1), 0, 0, &[1, 2])),
         accepted(&[1, 2], 1),
         "a duplicate request is accepted"
     );
-    let version = rejected(ResponseError::InvalidUpdateVersion);
-    assert_eq!(apply(&alter((1, 1), 0, 0, &[1, 2, 3])), version);
-    let fenced = rejected(ResponseError::FencedLeaderEpoch);
-    assert_eq!(apply(&alter((2, 2), 0, 1, &[2])), fenced, "n2 is not the leader");
-    assert_eq!(apply(&alter((1, 1), 1, 1, &[1])), fenced);
-    assert_eq!(apply(&alter((1, 9), 0, 1, &[1])), rejected(ResponseError::StaleBrokerEpoch));
-    let invalid = rejected(ResponseError::InvalidRequest);
-    assert_eq!(apply(&alter((1, 1), 0, 1, &[2, 3])), invalid, "the ISR must include the leader");
-    assert_eq!(apply(&alter((1, 1), 0, 1, &[1, 4])), invalid, "n4 is not a replica");
-    apply(&fence(3, ElectionPolicy::Clean));
-    let ineligible = rejected(ResponseError::IneligibleReplica);
-    assert_eq!(apply(&alter((1, 1), 0, 1, &[1, 2, 3])), ineligible);
+    let version = rejected_result(ResponseError::InvalidUpdateVersion);
+    assert_eq!(apply(&alter_isr_command((1, 1), 0, 0, &[1, 2, 3])), version);
+    let fenced = rejected_result(ResponseError::FencedLeaderEpoch);
+    assert_eq!(apply(&alter_isr_command((2, 2), 0, 1, &[2])), fenced, "n2 is not the leader");
+    assert_eq!(apply(&alter_isr_command((1, 1), 1, 1, &[1])), fenced);
     assert_eq!(
-        apply(&alter((1, 1), 0, 1, &[1, 2, 3])),
+        apply(&alter_isr_command((1, 9), 0, 1, &[1])),
+        rejected_result(ResponseError::StaleBrokerEpoch)
+    );
+    let invalid = rejected_result(ResponseError::InvalidRequest);
+    assert_eq!(
+        apply(&alter_isr_command((1, 1), 0, 1, &[2, 3])),
+        invalid,
+        "the ISR must include the leader"
+    );
+    assert_eq!(apply(&alter_isr_command((1, 1), 0, 1, &[1, 4])), invalid, "n4 is not a replica");
+    apply(&fence_command(3, ElectionPolicy::Clean));
+    let ineligible = rejected_result(ResponseError::IneligibleReplica);
+    assert_eq!(apply(&alter_isr_command((1, 1), 0, 1, &[1, 2, 3])), ineligible);
+    assert_eq!(
+        apply(&alter_isr_command((1, 1), 0, 1, &[1, 2, 3])),
         version,
         "a duplicate of a rejected request is stale"
     );
-    let mut unknown = alter((1, 1), 0, 1, &[1]);
-    if let Command::Alter { partition, .. } = &mut unknown {
+    let mut unknown = alter_isr_command((1, 1), 0, 1, &[1]);
+    if let MetadataCommand::AlterIsr { partition, .. } = &mut unknown {
         *partition = 1;
     }
-    assert_eq!(apply(&unknown), rejected(ResponseError::UnknownTopicOrPartition));
-    if let Command::Alter { topic, .. } = &mut unknown {
+    assert_eq!(apply(&unknown), rejected_result(ResponseError::UnknownTopicOrPartition));
+    if let MetadataCommand::AlterIsr { topic_id: topic, .. } = &mut unknown {
         *topic = 5;
     }
-    assert_eq!(apply(&unknown), rejected(ResponseError::UnknownTopicId));
+    assert_eq!(apply(&unknown), rejected_result(ResponseError::UnknownTopicId));
 }
 
 #[test]
 fn topics_are_validated_and_placed_round_robin() {
-    let mut image = cluster();
+    let mut image = three_broker_image();
     let mut create = |index: u64, name: &str, partitions, replication| {
         let name: Arc<str> = name.into();
-        let (answer, _) =
-            image.apply(index, &Command::Create { hosts: 3, partitions, replication, name });
+        let (answer, _) = image.apply(
+            index,
+            &MetadataCommand::CreateTopic { host_count: 3, partitions, replication, name },
+        );
         (answer, image.clone())
     };
-    assert_eq!(create(5, "t", 1, 1).0, rejected(ResponseError::TopicAlreadyExists));
+    assert_eq!(create(5, "t", 1, 1).0, rejected_result(ResponseError::TopicAlreadyExists));
     let long = "x".repeat(250);
     for name in ["", ".", "..", "a b", "a/b", "ä", &long] {
-        assert_eq!(create(6, name, 1, 1).0, rejected(ResponseError::InvalidTopicException));
+        assert_eq!(create(6, name, 1, 1).0, rejected_result(ResponseError::InvalidTopicException));
     }
     for partitions in [0, 65, u32::MAX] {
-        assert_eq!(create(7, "u", partitions, 1).0, rejected(ResponseError::InvalidPartitions));
+        assert_eq!(
+            create(7, "u", partitions, 1).0,
+            rejected_result(ResponseError::InvalidPartitions)
+        );
     }
     for replication in [0, 4, 255] {
         let answer = create(8, "u", 1, replication).0;
-        assert_eq!(answer, rejected(ResponseError::InvalidReplicationFactor));
+        assert_eq!(answer, rejected_result(ResponseError::InvalidReplicationFactor));
     }
     let (_, image) = create(9, "u", 4, 2);
     let leaders: Vec<i32> = image.topics["u"].partitions.iter().map(|s| s.leader).collect();
@@ -470,19 +571,20 @@ fn topics_are_validated_and_placed_round_robin() {
     assert_eq!(create(201, "x", 64, 1).1.partition_count(), 5 + 155 * 64 + 64);
     assert_eq!(
         create(202, "y", 64, 1).0,
-        rejected(ResponseError::InvalidPartitions),
+        rejected_result(ResponseError::InvalidPartitions),
         "the cluster limit is 10,000 partitions"
     );
 }
 
 #[test]
 fn offline_broker_gets_a_replica_but_is_not_in_isr() {
-    let mut image = Image::default();
+    let mut image = MetadataImage::default();
     let name: Arc<str> = "t".into();
-    let create = Command::Create { hosts: 3, partitions: 3, replication: 3, name };
-    let no_leader = rejected(ResponseError::LeaderNotAvailable);
+    let create =
+        MetadataCommand::CreateTopic { host_count: 3, partitions: 3, replication: 3, name };
+    let no_leader = rejected_result(ResponseError::LeaderNotAvailable);
     assert_eq!(image.apply(1, &create).0, no_leader, "no broker is alive");
-    image.apply(2, &boot(2, 1, ElectionPolicy::Clean));
+    image.apply(2, &register_command(2, 1, ElectionPolicy::Clean));
     image.apply(3, &create);
     for state in &image.topics["t"].partitions {
         assert_eq!((state.leader, &state.isr[..], state.replicas.len()), (2, &[2][..], 3));
@@ -491,11 +593,21 @@ fn offline_broker_gets_a_replica_but_is_not_in_isr() {
 
 #[test]
 fn producer_ids_are_reused_only_with_injected_bug() {
-    let mut image = cluster();
-    let mut ids = |index, afresh| {
-        image.apply(index, &Command::Ids { broker: 1, epoch: 1, count: 1000, afresh }).0
+    let mut image = three_broker_image();
+    let mut ids = |index, restart_from_zero| {
+        image
+            .apply(
+                index,
+                &MetadataCommand::AllocateProducerIds {
+                    broker: 1,
+                    broker_epoch: 1,
+                    count: 1000,
+                    restart_from_zero,
+                },
+            )
+            .0
     };
-    assert_eq!(ids(5, false), CommandResult::Ids { first: 0 });
-    assert_eq!(ids(6, false), CommandResult::Ids { first: 1000 });
-    assert_eq!(ids(7, true), CommandResult::Ids { first: 0 });
+    assert_eq!(ids(5, false), CommandResult::ProducerIdsAllocated { first_id: 0 });
+    assert_eq!(ids(6, false), CommandResult::ProducerIdsAllocated { first_id: 1000 });
+    assert_eq!(ids(7, true), CommandResult::ProducerIdsAllocated { first_id: 0 });
 }

@@ -12,18 +12,18 @@ use std::time::Duration;
 
 use host::Mono;
 
-use super::Control;
-use super::command::{Command, CommandResult};
-use super::groups::IdleTimer;
-use super::image::Image;
+use super::ControlPlane;
+use super::command::{CommandResult, MetadataCommand};
+use super::groups::GroupIdleTimer;
+use super::image::MetadataImage;
 use crate::event::BrokerEvent;
 
 /// The number of liveness checks per session timeout.
-const CHECKS_PER_SESSION: u32 = 8;
+const CHECKS_PER_SESSION_TIMEOUT: u32 = 8;
 
 /// The controller's record of when each broker last sent a heartbeat.
 #[derive(Debug, Default)]
-pub(super) struct Sessions {
+pub(super) struct BrokerSessions {
     /// Whether this broker was the controller at the last check.
     is_controller: bool,
     /// Whether this broker has allocated producer ids since it became the controller.
@@ -32,10 +32,10 @@ pub(super) struct Sessions {
     last_check: Mono,
 }
 
-impl Sessions {
+impl BrokerSessions {
     /// Records whether this broker is the controller. Resets the state when it becomes the
     /// controller.
-    pub(super) fn set_controller(&mut self, is_controller: bool) {
+    pub(super) fn set_is_controller(&mut self, is_controller: bool) {
         if is_controller && !self.is_controller {
             self.last_heartbeat.clear();
             self.has_allocated_ids = false;
@@ -53,7 +53,7 @@ impl Sessions {
     fn find_expired(
         &mut self,
         now: Mono,
-        image: &Image,
+        image: &MetadataImage,
         session: Duration,
         interval: Duration,
     ) -> Vec<(i32, i64)> {
@@ -74,43 +74,46 @@ impl Sessions {
 }
 
 /// Fences brokers with expired sessions and ages empty groups, until the broker exits.
-pub(super) async fn monitor(control: Control) {
+pub(super) async fn run_liveness_checks(control: ControlPlane) {
     let session = control.config.session_timeout;
-    let interval = (session / CHECKS_PER_SESSION).max(Duration::from_millis(1));
-    let mut age = IdleTimer::default();
+    let interval = (session / CHECKS_PER_SESSION_TIMEOUT).max(Duration::from_millis(1));
+    let mut age = GroupIdleTimer::default();
     loop {
         control.host.clock().sleep(interval).await;
         let is_controller = control.is_controller();
         let expired = {
             let mut sessions = control.sessions.lock();
-            sessions.set_controller(is_controller);
+            sessions.set_is_controller(is_controller);
             if !is_controller {
-                age = IdleTimer::default();
+                age = GroupIdleTimer::default();
                 continue;
             }
             let now = control.host.now();
-            control.metadata.with(|image| sessions.find_expired(now, image, session, interval))
+            control
+                .metadata
+                .with_image(|image| sessions.find_expired(now, image, session, interval))
         };
         for (broker, epoch) in expired {
-            control.fence(broker, epoch).await;
+            control.fence_broker(broker, epoch).await;
         }
-        control.age_groups(&mut age).await;
+        control.age_empty_groups(&mut age).await;
     }
 }
 
-impl Control {
+impl ControlPlane {
     /// Fences a broker. The event is emitted first, because the proposal's outcome may never be
     /// known.
-    pub(super) async fn fence(&self, broker: i32, epoch: i64) -> CommandResult {
+    pub(super) async fn fence_broker(&self, broker: i32, broker_epoch: i64) -> CommandResult {
         let election = self.election_policy();
         self.host.emit(BrokerEvent::Fenced { broker });
-        self.propose(&Command::Fence { broker, epoch, election }).await
+        self.propose(&MetadataCommand::FenceBroker { broker, broker_epoch, election }).await
     }
 
     /// Unfences a broker.
-    pub(super) async fn unfence(&self, broker: i32, epoch: i64) -> CommandResult {
+    pub(super) async fn unfence_broker(&self, broker: i32, broker_epoch: i64) -> CommandResult {
         let election = self.election_policy();
-        let outcome = self.propose(&Command::Unfence { broker, epoch, election }).await;
+        let outcome =
+            self.propose(&MetadataCommand::UnfenceBroker { broker, broker_epoch, election }).await;
         if outcome == (CommandResult::Done { changed: true }) {
             self.host.emit(BrokerEvent::Unfenced { broker });
         }
@@ -122,27 +125,28 @@ impl Control {
 mod tests {
     use super::*;
     use crate::control::command::ElectionPolicy;
-    use crate::control::image_tests::cluster;
+    use crate::control::image_tests::three_broker_image;
 
-    const SESSION: Duration = Duration::from_secs(9);
+    const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
     const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-    fn at(seconds: u64) -> Mono {
+    fn time_at_secs(seconds: u64) -> Mono {
         Mono(seconds * 1_000_000_000)
     }
 
     /// Runs one check per second from `from` to `end_second`, with only n1 sending heartbeats.
     /// Returns the second and broker id of each expiry.
-    fn run_checks(
-        sessions: &mut Sessions,
-        image: &Image,
+    fn collect_expiries(
+        sessions: &mut BrokerSessions,
+        image: &MetadataImage,
         from: u64,
         end_second: u64,
     ) -> Vec<(u64, i32)> {
         let mut expired = Vec::new();
         for second in from..=end_second {
-            sessions.record_heartbeat(1, at(second));
-            let found = sessions.find_expired(at(second), image, SESSION, CHECK_INTERVAL);
+            sessions.record_heartbeat(1, time_at_secs(second));
+            let found =
+                sessions.find_expired(time_at_secs(second), image, SESSION_TIMEOUT, CHECK_INTERVAL);
             expired.extend(found.into_iter().map(|(broker, _)| (second, broker)));
         }
         expired
@@ -150,27 +154,35 @@ mod tests {
 
     #[test]
     fn silent_broker_expires_and_new_controller_resets_sessions() {
-        let mut sessions = Sessions::default();
-        let mut image = cluster();
-        sessions.set_controller(true);
-        assert_eq!(run_checks(&mut sessions, &image, 100, 108), []);
-        assert_eq!(run_checks(&mut sessions, &image, 109, 109), [(109, 2), (109, 3)]);
-        let fence = Command::Fence { broker: 2, epoch: 2, election: ElectionPolicy::Clean };
+        let mut sessions = BrokerSessions::default();
+        let mut image = three_broker_image();
+        sessions.set_is_controller(true);
+        assert_eq!(collect_expiries(&mut sessions, &image, 100, 108), []);
+        assert_eq!(collect_expiries(&mut sessions, &image, 109, 109), [(109, 2), (109, 3)]);
+        let fence = MetadataCommand::FenceBroker {
+            broker: 2,
+            broker_epoch: 2,
+            election: ElectionPolicy::Clean,
+        };
         image.apply(9, &fence);
-        assert_eq!(run_checks(&mut sessions, &image, 110, 110), [(110, 3)], "n2 is already fenced");
-        sessions.set_controller(false);
-        sessions.set_controller(true);
-        assert_eq!(run_checks(&mut sessions, &image, 111, 119), []);
-        assert_eq!(run_checks(&mut sessions, &image, 120, 120), [(120, 3)]);
+        assert_eq!(
+            collect_expiries(&mut sessions, &image, 110, 110),
+            [(110, 3)],
+            "n2 is already fenced"
+        );
+        sessions.set_is_controller(false);
+        sessions.set_is_controller(true);
+        assert_eq!(collect_expiries(&mut sessions, &image, 111, 119), []);
+        assert_eq!(collect_expiries(&mut sessions, &image, 120, 120), [(120, 3)]);
     }
 
     #[test]
     fn stalled_controller_resets_sessions() {
-        let mut sessions = Sessions::default();
-        let image = cluster();
-        sessions.set_controller(true);
-        assert_eq!(run_checks(&mut sessions, &image, 100, 105), []);
-        assert_eq!(run_checks(&mut sessions, &image, 120, 128), []);
-        assert_eq!(run_checks(&mut sessions, &image, 129, 129), [(129, 2), (129, 3)]);
+        let mut sessions = BrokerSessions::default();
+        let image = three_broker_image();
+        sessions.set_is_controller(true);
+        assert_eq!(collect_expiries(&mut sessions, &image, 100, 105), []);
+        assert_eq!(collect_expiries(&mut sessions, &image, 120, 128), []);
+        assert_eq!(collect_expiries(&mut sessions, &image, 129, 129), [(129, 2), (129, 3)]);
     }
 }

@@ -20,41 +20,41 @@ use host::Mutex;
 
 use tokio::sync::Notify;
 
-use super::command::{Command, CommandResult};
-use super::image::{Change, Image, Topic};
+use super::command::{CommandResult, MetadataCommand};
+use super::image::{ImageChange, MetadataImage, TopicImage};
 use crate::place::PartitionId;
 
 /// A handle to this broker's view of the metadata. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Metadata {
-    shared: Arc<Shared>,
+pub(crate) struct MetadataCache {
+    shared: Arc<MetadataCacheShared>,
 }
 
-struct Shared {
-    state: Mutex<State>,
+struct MetadataCacheShared {
+    state: Mutex<MetadataCacheState>,
     changed: Notify,
     /// This broker's id, if the partitions that it should follow are hidden from it.
-    hide_followed_from: Option<i32>,
+    hide_followed_for_broker: Option<i32>,
 }
 
 #[derive(Default)]
-struct State {
-    image: Image,
+struct MetadataCacheState {
+    image: MetadataImage,
     version: u64,
     /// High watermarks that were set locally and are not in the log.
     local_watermarks: BTreeMap<PartitionId, i64>,
     /// The cached snapshot of the current image, built on first use.
-    snapshot: Option<Arc<Image>>,
+    snapshot: Option<Arc<MetadataImage>>,
     /// The cached snapshot with this broker's followed partitions hidden.
-    filtered_snapshot: Option<Arc<Image>>,
+    filtered_snapshot: Option<Arc<MetadataImage>>,
 }
 
-impl State {
+impl MetadataCacheState {
     fn invalidate_snapshots(&mut self) {
         (self.snapshot, self.filtered_snapshot) = (None, None);
     }
 
-    fn snapshot(&mut self) -> Arc<Image> {
+    fn snapshot(&mut self) -> Arc<MetadataImage> {
         let build = || {
             let mut image = self.image.clone();
             self.local_watermarks
@@ -66,28 +66,32 @@ impl State {
     }
 }
 
-impl Metadata {
+impl MetadataCache {
     /// Creates empty metadata. If `hide_followed_from` is this broker's id, the partitions that it
     /// should follow are hidden from it.
-    pub(crate) fn new(hide_followed_from: Option<i32>) -> Metadata {
-        let shared = Shared { state: Mutex::default(), changed: Notify::new(), hide_followed_from };
-        Metadata { shared: Arc::new(shared) }
+    pub(crate) fn new(hide_followed_from: Option<i32>) -> MetadataCache {
+        let shared = MetadataCacheShared {
+            state: Mutex::default(),
+            changed: Notify::new(),
+            hide_followed_for_broker: hide_followed_from,
+        };
+        MetadataCache { shared: Arc::new(shared) }
     }
 
     /// Returns a snapshot of the metadata, with followed partitions hidden if metadata replication
     /// is off.
-    pub(crate) fn image(&self) -> Arc<Image> {
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
         let mut state = self.shared.state.lock();
         let snapshot = state.snapshot();
-        let Some(me) = self.shared.hide_followed_from else { return snapshot };
+        let Some(me) = self.shared.hide_followed_for_broker else { return snapshot };
         let filtered = state
             .filtered_snapshot
-            .get_or_insert_with(|| Arc::new(without_followed(&snapshot, me)));
+            .get_or_insert_with(|| Arc::new(hide_followed_partitions(&snapshot, me)));
         filtered.clone()
     }
 
     /// Returns an unfiltered snapshot of the metadata, for responses to clients.
-    pub(crate) fn full_image(&self) -> Arc<Image> {
+    pub(crate) fn unfiltered_image(&self) -> Arc<MetadataImage> {
         self.shared.state.lock().snapshot()
     }
 
@@ -98,7 +102,7 @@ impl Metadata {
 
     /// Waits until the version exceeds `seen`, and returns it. Watermark updates do not change the
     /// version.
-    pub(crate) async fn changed(&self, seen: u64) -> u64 {
+    pub(crate) async fn wait_for_change(&self, seen: u64) -> u64 {
         loop {
             let mut notified = pin!(self.shared.changed.notified());
             notified.as_mut().enable();
@@ -111,18 +115,18 @@ impl Metadata {
     }
 
     /// Waits until `f` returns `Some` for the unfiltered image, and returns that value.
-    pub(crate) async fn wait_for<T>(&self, f: impl Fn(&Image) -> Option<T>) -> T {
+    pub(crate) async fn wait_for<T>(&self, f: impl Fn(&MetadataImage) -> Option<T>) -> T {
         loop {
             let seen = self.version();
-            if let Some(found) = f(&self.full_image()) {
+            if let Some(found) = f(&self.unfiltered_image()) {
                 return found;
             }
-            self.changed(seen).await;
+            self.wait_for_change(seen).await;
         }
     }
 
     /// Raises a high watermark in this broker's memory only.
-    pub(crate) fn set_watermark(&self, place: &PartitionId, end: i64) {
+    pub(crate) fn raise_local_watermark(&self, place: &PartitionId, end: i64) {
         let mut state = self.shared.state.lock();
         let watermark = state.local_watermarks.entry(place.clone()).or_insert(end);
         *watermark = end.max(*watermark);
@@ -130,21 +134,23 @@ impl Metadata {
     }
 
     /// Calls `f` with the image built from the log, which excludes local watermarks.
-    pub(crate) fn with<T>(&self, f: impl FnOnce(&Image) -> T) -> T {
+    pub(crate) fn with_image<T>(&self, f: impl FnOnce(&MetadataImage) -> T) -> T {
         f(&self.shared.state.lock().image)
     }
 
     /// Applies the command of the log entry at `index`.
-    pub(super) fn apply(&self, index: u64, command: &Command) -> CommandResult {
+    pub(super) fn apply(&self, index: u64, command: &MetadataCommand) -> CommandResult {
         let mut state = self.shared.state.lock();
         let (outcome, change) = state.image.apply(index, command);
-        if let (Command::Delete { .. }, State { image, local_watermarks, .. }) =
-            (command, &mut *state)
+        if let (
+            MetadataCommand::DeleteTopic { .. },
+            MetadataCacheState { image, local_watermarks, .. },
+        ) = (command, &mut *state)
         {
             local_watermarks.retain(|place, _| image.topics.contains_key(&place.topic));
         }
         state.invalidate_snapshots();
-        if change == Change::Structure {
+        if change == ImageChange::Structure {
             state.version += 1;
             drop(state);
             self.shared.changed.notify_waiters();
@@ -153,9 +159,9 @@ impl Metadata {
     }
 
     /// Replaces the image with one restored from a Raft snapshot.
-    pub(super) fn replace(&self, image: Image) {
+    pub(super) fn replace_image(&self, image: MetadataImage) {
         let mut state = self.shared.state.lock();
-        if state.image.first_epoch != image.first_epoch {
+        if state.image.initial_leader_epoch != image.initial_leader_epoch {
             // Topics were deleted, and may have been recreated.
             state.local_watermarks.clear();
         }
@@ -168,12 +174,12 @@ impl Metadata {
 }
 
 /// Returns a copy of `image` in which every partition that broker `me` should follow has no leader.
-fn without_followed(image: &Image, me: i32) -> Image {
+fn hide_followed_partitions(image: &MetadataImage, me: i32) -> MetadataImage {
     let mut filtered = image.clone();
     for topic in filtered.topics.values_mut() {
         let follows = |leader: i32, replicas: &[i32]| leader != me && replicas.contains(&me);
         if topic.partitions.iter().any(|state| follows(state.leader, &state.replicas)) {
-            let topic: &mut Topic = Arc::make_mut(topic);
+            let topic: &mut TopicImage = Arc::make_mut(topic);
             for state in &mut topic.partitions {
                 if follows(state.leader, &state.replicas) {
                     Arc::make_mut(state).leader = -1;
@@ -192,67 +198,69 @@ mod tests {
     use crate::control::command::ElectionPolicy;
     use crate::control::image_tests;
 
-    fn boot(metadata: &Metadata, index: u64, broker: i32) {
-        let command = image_tests::boot(broker, u128::from(index), ElectionPolicy::Clean);
+    fn register_broker(metadata: &MetadataCache, index: u64, broker: i32) {
+        let command =
+            image_tests::register_command(broker, u128::from(index), ElectionPolicy::Clean);
         metadata.apply(index, &command);
     }
 
-    fn create_test_topic(metadata: &Metadata) {
-        (1..=3).for_each(|broker| boot(metadata, broker as u64, broker));
+    fn create_test_topic(metadata: &MetadataCache) {
+        (1..=3).for_each(|broker| register_broker(metadata, broker as u64, broker));
         let name: Arc<str> = "t".into();
-        let create = Command::Create { hosts: 3, partitions: 3, replication: 3, name };
-        assert_eq!(metadata.apply(4, &create), CommandResult::Created { topic: 4 });
+        let create =
+            MetadataCommand::CreateTopic { host_count: 3, partitions: 3, replication: 3, name };
+        assert_eq!(metadata.apply(4, &create), CommandResult::TopicCreated { topic_id: 4 });
     }
 
     #[test]
     fn snapshot_is_immutable_and_watermarks_do_not_bump_version() {
-        let metadata = Metadata::new(None);
+        let metadata = MetadataCache::new(None);
         create_test_topic(&metadata);
         let before = metadata.image();
         let version = metadata.version();
-        metadata.apply(5, &Command::Watermarks { ends: vec![(4, 1, 7)] });
+        metadata.apply(5, &MetadataCommand::RaiseWatermarks { watermarks: vec![(4, 1, 7)] });
         assert_eq!(metadata.version(), version);
-        assert_eq!(before.partition("t", 1).unwrap().watermark, 0);
-        assert_eq!(metadata.image().partition("t", 1).unwrap().watermark, 7);
-        boot(&metadata, 6, 2);
+        assert_eq!(before.partition("t", 1).unwrap().high_watermark, 0);
+        assert_eq!(metadata.image().partition("t", 1).unwrap().high_watermark, 7);
+        register_broker(&metadata, 6, 2);
         assert_eq!(metadata.version(), version + 1);
     }
 
     #[test]
     fn local_watermark_is_visible_but_not_in_the_log() {
-        let metadata = Metadata::new(None);
+        let metadata = MetadataCache::new(None);
         create_test_topic(&metadata);
-        let hash = metadata.with(Image::hash);
-        metadata.set_watermark(&PartitionId::new("t", 2), 9);
-        metadata.set_watermark(&PartitionId::new("t", 2), 8);
-        metadata.set_watermark(&PartitionId::new("unknown", 0), 1);
-        assert_eq!(metadata.image().partition("t", 2).unwrap().watermark, 9);
-        assert_eq!(metadata.with(Image::hash), hash);
-        metadata.apply(5, &Command::Watermarks { ends: vec![(4, 2, 20)] });
-        assert_eq!(metadata.image().partition("t", 2).unwrap().watermark, 20);
+        let hash = metadata.with_image(MetadataImage::hash);
+        metadata.raise_local_watermark(&PartitionId::new("t", 2), 9);
+        metadata.raise_local_watermark(&PartitionId::new("t", 2), 8);
+        metadata.raise_local_watermark(&PartitionId::new("unknown", 0), 1);
+        assert_eq!(metadata.image().partition("t", 2).unwrap().high_watermark, 9);
+        assert_eq!(metadata.with_image(MetadataImage::hash), hash);
+        metadata.apply(5, &MetadataCommand::RaiseWatermarks { watermarks: vec![(4, 2, 20)] });
+        assert_eq!(metadata.image().partition("t", 2).unwrap().high_watermark, 20);
     }
 
     #[test]
     fn without_metadata_replication_broker_sees_only_partitions_it_leads() {
-        let metadata = Metadata::new(Some(1));
+        let metadata = MetadataCache::new(Some(1));
         create_test_topic(&metadata);
-        let leaders = |image: Arc<Image>| -> Vec<i32> {
+        let leaders = |image: Arc<MetadataImage>| -> Vec<i32> {
             image.topics["t"].partitions.iter().map(|state| state.leader).collect()
         };
-        assert_eq!(leaders(metadata.full_image()), [1, 2, 3]);
+        assert_eq!(leaders(metadata.unfiltered_image()), [1, 2, 3]);
         assert_eq!(leaders(metadata.image()), [1, -1, -1]);
     }
 
     #[test]
     fn waiters_are_woken_on_change() {
-        let metadata = Metadata::new(None);
-        let mut changed = pin!(metadata.changed(0));
+        let metadata = MetadataCache::new(None);
+        let mut changed = pin!(metadata.wait_for_change(0));
         assert_eq!(poll_once(changed.as_mut()), None);
-        boot(&metadata, 1, 1);
+        register_broker(&metadata, 1, 1);
         assert_eq!(poll_once(changed), Some(1));
         let mut broker_alive = pin!(metadata.wait_for(|image| image.is_alive(2).then_some(7)));
         assert_eq!(poll_once(broker_alive.as_mut()), None);
-        boot(&metadata, 2, 2);
+        register_broker(&metadata, 2, 2);
         assert_eq!(poll_once(broker_alive), Some(7));
     }
 }

@@ -54,81 +54,84 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 use raft_driver::{ProposeError, Raft};
 
-use crate::config::{Config, Own};
+use crate::config::{BrokerSettings, Config};
 use crate::event::BrokerEvent;
-use crate::rules::Plants;
+use crate::rules::InjectedBugs;
 
-pub(crate) use alter_partition::AlterError;
-pub(crate) use image::{Image, PartitionState, Topic};
-pub(crate) use metadata::Metadata;
-pub(crate) use peers::{ControllerRequest, ControllerResponse, ControllerResponseFuture, Peers};
-pub(crate) use settings::Settings;
+pub(crate) use alter_partition::AlterPartitionError;
+pub(crate) use image::{MetadataImage, PartitionState, TopicImage};
+pub(crate) use metadata::MetadataCache;
+pub(crate) use peers::{
+    ControllerRequest, ControllerResponse, ControllerResponseFuture, ControllerTransport,
+};
+pub(crate) use settings::TopicOverrides;
 
-use command::{Command, CommandResult, ElectionPolicy};
+use command::{CommandResult, ElectionPolicy, MetadataCommand};
 use groups::SharedGroupStore;
-use image::rejected;
-use liveness::Sessions;
+use image::rejected_result;
+use liveness::BrokerSessions;
 use producers::ProducerIdBlock;
 use state_machine::MetadataStateMachine;
-use topics::uuid;
+use topics::uuid_from_u128;
 
 /// The id of the metadata Raft group.
-pub(crate) const METADATA_GROUP: u32 = 1;
+pub(crate) const METADATA_RAFT_GROUP: u32 = 1;
 /// The id of the only log directory, as sent in a registration. A broker that found no logs on disk
 /// sends no directory.
 const LOG_DIR_ID: u128 = 1;
 /// The initial and maximum backoff between attempts to reach the controller.
-const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(320)];
+const CONTROLLER_BACKOFF_RANGE: [Duration; 2] =
+    [Duration::from_millis(20), Duration::from_millis(320)];
 
 /// A broker's handle to the control plane. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Control {
-    inner: Arc<Inner>,
+pub(crate) struct ControlPlane {
+    inner: Arc<ControlPlaneShared>,
 }
 
-impl Deref for Control {
-    type Target = Inner;
-    fn deref(&self) -> &Inner {
+impl Deref for ControlPlane {
+    type Target = ControlPlaneShared;
+    fn deref(&self) -> &ControlPlaneShared {
         &self.inner
     }
 }
 
-/// The state shared by all clones of a [`Control`].
-pub(crate) struct Inner {
+/// The state shared by all clones of a [`ControlPlane`].
+pub(crate) struct ControlPlaneShared {
     host: Host,
     thread: Thread,
-    config: Own,
+    config: BrokerSettings,
     members: Members,
-    me: i32,
+    broker_id: i32,
     raft: Raft,
-    metadata: Metadata,
+    metadata: MetadataCache,
     /// The consumer group state replicated through the log.
     group_store: SharedGroupStore,
-    peers: Box<dyn Peers>,
-    bugs: Plants,
+    peers: Box<dyn ControllerTransport>,
+    bugs: InjectedBugs,
     /// A random id that identifies this boot.
     incarnation: u128,
     /// The broker epoch of this boot, or -1 before registration.
-    epoch: AtomicI64,
+    broker_epoch: AtomicI64,
     /// Whether this broker is shutting down.
     shutting_down: AtomicBool,
-    sessions: Mutex<Sessions>,
+    sessions: Mutex<BrokerSessions>,
     producer_ids: tokio::sync::Mutex<ProducerIdBlock>,
 }
 
-/// Starts the metadata Raft group. The broker is not registered yet: call `Control::register`, then
-/// `Control::spawn_tasks`.
-pub(crate) async fn start(
+/// Starts the metadata Raft group. The broker is not registered yet: call `ControlPlane::register_broker`, then
+/// `ControlPlane::spawn_tasks`.
+pub(crate) async fn start_control_plane(
     host: &Host,
     config: &Config,
     members: &Members,
-    peers: Box<dyn Peers>,
-) -> io::Result<Control> {
-    let me = i32::try_from(members.me).unwrap_or(-1);
-    let hide_followed_from = (!config.own.metadata_replication).then_some(me);
-    let metadata = Metadata::new(hide_followed_from);
+    peers: Box<dyn ControllerTransport>,
+) -> io::Result<ControlPlane> {
+    let broker_id = i32::try_from(members.me).unwrap_or(-1);
+    let hide_followed_from = (!config.own.metadata_replication).then_some(broker_id);
+    let metadata = MetadataCache::new(hide_followed_from);
     let group_store = SharedGroupStore::default();
-    let bugs = Plants::of(host);
+    let bugs = InjectedBugs::of(host);
     let apply_thread = host.thread(config.raft.apply_thread.0);
     let machine = |_| -> Box<dyn raft_driver::StateMachine> {
         Box::new(MetadataStateMachine::new(
@@ -137,48 +140,49 @@ pub(crate) async fn start(
             bugs,
         ))
     };
-    let raft = raft_driver::start(host, &config.raft, members, &[METADATA_GROUP], machine).await?;
+    let raft =
+        raft_driver::start(host, &config.raft, members, &[METADATA_RAFT_GROUP], machine).await?;
     let mut rng = host.rng("incarnation", 0);
     let incarnation = u128::from(rng.bits()) << 64 | u128::from(rng.bits());
-    let inner = Inner {
+    let inner = ControlPlaneShared {
         thread: host.thread("control"),
         config: config.own.clone(),
         members: members.clone(),
-        me,
+        broker_id,
         raft,
         metadata,
         group_store,
         peers,
         bugs,
         incarnation,
-        epoch: AtomicI64::new(-1),
+        broker_epoch: AtomicI64::new(-1),
         shutting_down: AtomicBool::new(false),
         sessions: Mutex::default(),
         producer_ids: tokio::sync::Mutex::default(),
         host: host.clone(),
     };
-    Ok(Control { inner: Arc::new(inner) })
+    Ok(ControlPlane { inner: Arc::new(inner) })
 }
 
-impl Inner {
+impl ControlPlaneShared {
     /// Returns the Raft handle, so that the caller can stop Raft or wait for it to exit.
     pub(crate) fn raft(&self) -> &Raft {
         &self.raft
     }
 
     /// This broker's view of the cluster metadata.
-    pub(crate) fn metadata(&self) -> &Metadata {
+    pub(crate) fn metadata(&self) -> &MetadataCache {
         &self.metadata
     }
 
     /// The broker epoch of this boot, or -1 before registration.
-    pub(crate) fn epoch(&self) -> i64 {
-        self.epoch.load(Ordering::SeqCst)
+    pub(crate) fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.load(Ordering::SeqCst)
     }
 
     /// The id of the last known controller, or -1 if none is known.
-    pub(crate) fn controller(&self) -> i32 {
-        match self.raft.leader(METADATA_GROUP) {
+    pub(crate) fn controller_id(&self) -> i32 {
+        match self.raft.leader(METADATA_RAFT_GROUP) {
             0 => -1,
             leader => i32::try_from(leader).unwrap_or(-1),
         }
@@ -186,7 +190,7 @@ impl Inner {
 
     /// Whether this broker is the controller according to its local Raft state, which may be stale.
     pub(crate) fn is_controller(&self) -> bool {
-        self.raft.leader(METADATA_GROUP) == self.members.me
+        self.raft.leader(METADATA_RAFT_GROUP) == self.members.me
     }
 
     fn is_member(&self, broker: i32) -> bool {
@@ -196,7 +200,7 @@ impl Inner {
     /// The policy that this controller uses to elect partition leaders.
     fn election_policy(&self) -> ElectionPolicy {
         match self.config.unclean_election {
-            _ if self.bugs.unclean_elected => ElectionPolicy::Any,
+            _ if self.bugs.unclean_elected => ElectionPolicy::PreferOutOfSync,
             true => ElectionPolicy::Unclean,
             false => ElectionPolicy::Clean,
         }
@@ -207,31 +211,37 @@ impl Inner {
         self.config.session_timeout / 3
     }
 
-    async fn back_off(&self) {
-        self.host.clock().sleep(BACKOFF_RANGE[1]).await;
+    async fn sleep_max_backoff(&self) {
+        self.host.clock().sleep(CONTROLLER_BACKOFF_RANGE[1]).await;
     }
 
     /// Proposes a command to the metadata Raft group and returns its result.
-    async fn propose(&self, command: &Command) -> CommandResult {
+    async fn propose(&self, command: &MetadataCommand) -> CommandResult {
         self.propose_with_payload(command, Bytes::new()).await
     }
 
     /// Like `propose`, but attaches a payload to the command.
-    async fn propose_with_payload(&self, command: &Command, payload: Bytes) -> CommandResult {
-        let outcome = self.raft.propose(METADATA_GROUP, &command.encode(), payload);
-        match self.host.clock().within(self.request_timeout(), outcome).await {
+    async fn propose_with_payload(
+        &self,
+        command: &MetadataCommand,
+        payload: Bytes,
+    ) -> CommandResult {
+        let outcome = self.raft.propose(METADATA_RAFT_GROUP, &command.encode(), payload);
+        match self.host.clock().timeout(self.request_timeout(), outcome).await {
             Some(Ok(applied)) => CommandResult::decode(&applied.reply)
-                .unwrap_or_else(|| rejected(ResponseError::UnknownServerError)),
+                .unwrap_or_else(|| rejected_result(ResponseError::UnknownServerError)),
             // The command was definitely not applied, so it can be retried on the new leader.
             Some(Err(ProposeError::NotLeader { .. } | ProposeError::Dropped)) => {
-                rejected(ResponseError::NotController)
+                rejected_result(ResponseError::NotController)
             }
-            Some(Err(ProposeError::Stopped)) | None => rejected(ResponseError::RequestTimedOut),
+            Some(Err(ProposeError::Stopped)) | None => {
+                rejected_result(ResponseError::RequestTimedOut)
+            }
         }
     }
 }
 
-impl Control {
+impl ControlPlane {
     /// Sends a request to the controller, retrying until it responds.
     async fn send_to_controller(&self, request: ControllerRequest) -> ControllerResponse {
         self.send_with_retries(request).await.0
@@ -240,15 +250,15 @@ impl Control {
     /// Sends a request to the controller, retrying until it responds. Also returns whether it was
     /// retried, in which case an earlier attempt may have taken effect.
     async fn send_with_retries(&self, request: ControllerRequest) -> (ControllerResponse, bool) {
-        let mut backoff = BACKOFF_RANGE[0];
+        let mut backoff = CONTROLLER_BACKOFF_RANGE[0];
         let mut retried = false;
         loop {
-            if let Some(response) = self.try_send(request.clone()).await {
+            if let Some(response) = self.try_send_to_controller(request.clone()).await {
                 return (response, retried);
             }
             retried = true;
             self.host.clock().sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_RANGE[1]);
+            backoff = (backoff * 2).min(CONTROLLER_BACKOFF_RANGE[1]);
         }
     }
 
@@ -262,28 +272,31 @@ impl Control {
 
     /// Forwards a request to the controller. Returns the response and whether the request was
     /// retried, or `None` if `deadline` passes first.
-    async fn forward(
+    async fn forward_to_controller(
         &self,
         request: ControllerRequest,
         deadline: Mono,
     ) -> Option<(ControllerResponse, bool)> {
         let remaining = deadline.since(self.host.now());
-        self.host.clock().within(remaining, self.send_with_retries(request)).await
+        self.host.clock().timeout(remaining, self.send_with_retries(request)).await
     }
 
     /// Waits until this broker's metadata satisfies `predicate` or `deadline` passes.
-    async fn wait_for_metadata(&self, deadline: Mono, predicate: impl Fn(&Image) -> bool) {
+    async fn wait_for_metadata(&self, deadline: Mono, predicate: impl Fn(&MetadataImage) -> bool) {
         let remaining = deadline.since(self.host.now());
         let satisfied = self.metadata.wait_for(|image| predicate(image).then_some(()));
-        let _ = self.host.clock().within(remaining, satisfied).await;
+        let _ = self.host.clock().timeout(remaining, satisfied).await;
     }
 
     /// Sends a request to the controller once. Returns `None` if no controller is known or the
     /// attempt must be retried, for example because the controller has changed.
-    async fn try_send(&self, request: ControllerRequest) -> Option<ControllerResponse> {
-        let leader = self.raft.leader(METADATA_GROUP);
+    async fn try_send_to_controller(
+        &self,
+        request: ControllerRequest,
+    ) -> Option<ControllerResponse> {
+        let leader = self.raft.leader(METADATA_RAFT_GROUP);
         let response = if leader == self.members.me {
-            self.serve(request).await
+            self.serve_as_controller(request).await
         } else {
             let addr = &self.members.get(leader)?.client_addr;
             self.peers.send(addr, request, self.request_timeout()).await.ok()?
@@ -294,23 +307,24 @@ impl Control {
     /// Registers this boot and waits until the registration is applied locally, so that the image
     /// contains all earlier decisions. Waits indefinitely if there is no controller. `disk_empty`
     /// means that this boot found no log on its disk.
-    pub(crate) async fn register(&self, disk_empty: bool) {
+    pub(crate) async fn register_broker(&self, disk_empty: bool) {
         let request = BrokerRegistrationRequest::default()
-            .with_broker_id(self.me.into())
-            .with_incarnation_id(uuid(self.incarnation))
-            .with_log_dirs(if disk_empty { Vec::new() } else { vec![uuid(LOG_DIR_ID)] });
+            .with_broker_id(self.broker_id.into())
+            .with_incarnation_id(uuid_from_u128(self.incarnation))
+            .with_log_dirs(if disk_empty { Vec::new() } else { vec![uuid_from_u128(LOG_DIR_ID)] });
         let epoch = loop {
             match self.send_to_controller(ControllerRequest::Register(request.clone())).await {
                 ControllerResponse::Register(response) if response.error_code == 0 => {
                     break response.broker_epoch;
                 }
-                _ => self.back_off().await,
+                _ => self.sleep_max_backoff().await,
             }
         };
-        let is_registered =
-            |image: &Image| image.brokers.get(&self.me).is_some_and(|b| b.epoch >= epoch);
+        let is_registered = |image: &MetadataImage| {
+            image.brokers.get(&self.broker_id).is_some_and(|b| b.epoch >= epoch)
+        };
         self.metadata.wait_for(|image| is_registered(image).then_some(())).await;
-        if self.inner.epoch.swap(epoch, Ordering::SeqCst) != epoch {
+        if self.inner.broker_epoch.swap(epoch, Ordering::SeqCst) != epoch {
             self.host.emit(BrokerEvent::Registered { epoch });
         }
     }
@@ -320,7 +334,7 @@ impl Control {
     pub(crate) fn spawn_tasks(&self, disk_empty: bool) -> Vec<Task> {
         vec![
             self.thread.spawn("broker_heartbeats", send_heartbeats(self.clone(), disk_empty)),
-            self.thread.spawn("controller_duty", liveness::monitor(self.clone())),
+            self.thread.spawn("controller_duty", liveness::run_liveness_checks(self.clone())),
         ]
     }
 
@@ -337,16 +351,16 @@ impl Control {
     }
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
-        let applied = self.metadata.with(|image| image.applied);
+        let applied = self.metadata.with_image(|image| image.applied_index);
         BrokerHeartbeatRequest::default()
-            .with_broker_id(self.me.into())
-            .with_broker_epoch(self.epoch())
+            .with_broker_id(self.broker_id.into())
+            .with_broker_epoch(self.broker_epoch())
             .with_current_metadata_offset(applied as i64)
     }
 }
 
 /// Sends heartbeats to the controller until the broker shuts down.
-async fn send_heartbeats(control: Control, disk_empty: bool) {
+async fn send_heartbeats(control: ControlPlane, disk_empty: bool) {
     let stale = ResponseError::StaleBrokerEpoch.code();
     let mut next = Mono(0);
     loop {
@@ -359,14 +373,14 @@ async fn send_heartbeats(control: Control, disk_empty: bool) {
         next = control.host.now() + control.config.heartbeat_interval;
         let request =
             control.send_to_controller(ControllerRequest::Heartbeat(control.heartbeat_request()));
-        match control.host.clock().within(control.request_timeout(), request).await {
+        match control.host.clock().timeout(control.request_timeout(), request).await {
             // The controller has another boot of this broker registered, or none. Register again.
             Some(ControllerResponse::Heartbeat(response)) if response.error_code == stale => {
-                let registration = control.register(disk_empty);
-                control.host.clock().within(control.config.session_timeout, registration).await;
+                let registration = control.register_broker(disk_empty);
+                control.host.clock().timeout(control.config.session_timeout, registration).await;
             }
             Some(ControllerResponse::Heartbeat(response)) if response.is_fenced => {
-                next = next.min(control.host.now() + BACKOFF_RANGE[1]);
+                next = next.min(control.host.now() + CONTROLLER_BACKOFF_RANGE[1]);
             }
             Some(_) => {}
             None => next = control.host.now(),

@@ -89,7 +89,7 @@ pub(crate) type ControllerResponseFuture =
     Pin<Box<dyn Future<Output = io::Result<ControllerResponse>> + Send>>;
 
 /// The transport for controller requests to other brokers.
-pub(crate) trait Peers: Send + Sync {
+pub(crate) trait ControllerTransport: Send + Sync {
     /// Sends a request to the broker at `to`. Fails if it does not respond within `timeout`, or
     /// responds with the wrong type.
     fn send(

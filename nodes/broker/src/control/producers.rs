@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
     AllocateProducerIdsRequest, InitProducerIdRequest, InitProducerIdResponse,
 };
 
-use super::Control;
+use super::ControlPlane;
 use super::peers::{ControllerRequest, ControllerResponse};
 use crate::event::BrokerEvent;
 
 /// The number of producer ids in a block.
-pub(super) const ID_BLOCK_SIZE: u32 = 1000;
+pub(super) const PRODUCER_ID_BLOCK_SIZE: u32 = 1000;
 
 /// The unused part of a block of producer ids.
 #[derive(Debug, Default)]
@@ -26,15 +26,15 @@ pub(super) struct ProducerIdBlock {
     end: i64,
 }
 
-impl Control {
+impl ControlPlane {
     /// Returns a producer id that has never been issued. Waits indefinitely if there is no
     /// controller.
-    pub(crate) async fn producer_id(&self) -> i64 {
+    pub(crate) async fn allocate_producer_id(&self) -> i64 {
         let mut ids = self.producer_ids.lock().await;
         while ids.next >= ids.end {
             let request = AllocateProducerIdsRequest::default()
-                .with_broker_id(self.me.into())
-                .with_broker_epoch(self.epoch());
+                .with_broker_id(self.broker_id.into())
+                .with_broker_epoch(self.broker_epoch());
             match self.send_to_controller(ControllerRequest::AllocateProducerIds(request)).await {
                 ControllerResponse::AllocateProducerIds(response)
                     if response.error_code == 0 && response.producer_id_len > 0 =>
@@ -43,7 +43,7 @@ impl Control {
                     ids.end = ids.next + i64::from(response.producer_id_len);
                 }
                 // This boot is not registered with the controller yet, or no longer is.
-                _ => self.back_off().await,
+                _ => self.sleep_max_backoff().await,
             }
         }
         let producer = ids.next;
@@ -63,7 +63,7 @@ impl Control {
             return failure
                 .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code());
         }
-        match self.host.clock().within(self.request_timeout(), self.producer_id()).await {
+        match self.host.clock().timeout(self.request_timeout(), self.allocate_producer_id()).await {
             Some(producer) => InitProducerIdResponse::default()
                 .with_producer_id(producer.into())
                 .with_producer_epoch(0),

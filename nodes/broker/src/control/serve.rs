@@ -15,16 +15,16 @@ use kafka_protocol::messages::{
     BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
 
-use super::Control;
-use super::command::{Command, CommandResult, MAX_WATERMARKS};
+use super::ControlPlane;
+use super::command::{CommandResult, MAX_WATERMARKS_PER_COMMAND, MetadataCommand};
 use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
-use super::producers::ID_BLOCK_SIZE;
+use super::producers::PRODUCER_ID_BLOCK_SIZE;
 use crate::config::UncleanStop;
 
 /// Returns the Kafka error code for a rejected command or an unexpected result.
-pub(super) fn error_code(outcome: &CommandResult) -> i16 {
+pub(super) fn rejection_code(outcome: &CommandResult) -> i16 {
     match outcome {
-        CommandResult::Refused { code } => *code,
+        CommandResult::Rejected { error_code: code } => *code,
         _ => ResponseError::UnknownServerError.code(),
     }
 }
@@ -35,9 +35,12 @@ fn topic_id_from_uuid(id: u128) -> u64 {
     u64::try_from(id).unwrap_or(0)
 }
 
-impl Control {
+impl ControlPlane {
     /// Serves a request that only the controller can handle.
-    pub(crate) async fn serve(&self, controller_request: ControllerRequest) -> ControllerResponse {
+    pub(crate) async fn serve_as_controller(
+        &self,
+        controller_request: ControllerRequest,
+    ) -> ControllerResponse {
         match controller_request {
             ControllerRequest::Register(request) => {
                 ControllerResponse::Register(self.serve_registration(request).await)
@@ -46,22 +49,22 @@ impl Control {
                 ControllerResponse::Heartbeat(self.serve_heartbeat(request).await)
             }
             ControllerRequest::AlterPartition(request) => {
-                ControllerResponse::AlterPartition(self.serve_alter(request).await)
+                ControllerResponse::AlterPartition(self.serve_alter_partition(request).await)
             }
             ControllerRequest::AllocateProducerIds(request) => {
-                ControllerResponse::AllocateProducerIds(self.serve_ids(request).await)
+                ControllerResponse::AllocateProducerIds(self.serve_producer_ids(request).await)
             }
             ControllerRequest::CreateTopics(request) => {
-                ControllerResponse::CreateTopics(self.serve_create(request).await)
+                ControllerResponse::CreateTopics(self.serve_create_topics(request).await)
             }
             ControllerRequest::DeleteTopics(request) => {
-                ControllerResponse::DeleteTopics(self.serve_delete(request).await)
+                ControllerResponse::DeleteTopics(self.serve_delete_topics(request).await)
             }
             ControllerRequest::CreatePartitions(request) => {
-                ControllerResponse::CreatePartitions(self.serve_extend(request).await)
+                ControllerResponse::CreatePartitions(self.serve_create_partitions(request).await)
             }
             ControllerRequest::AlterConfigs(request) => {
-                ControllerResponse::AlterConfigs(self.serve_configure(request).await)
+                ControllerResponse::AlterConfigs(self.serve_alter_configs(request).await)
             }
         }
     }
@@ -75,64 +78,67 @@ impl Control {
         if !self.is_member(broker) {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }
-        let needs = match self.config.unclean_stop {
+        let min_isr = match self.config.unclean_stop {
             UncleanStop::Distrusted => u8::try_from(self.config.min_insync_replicas).unwrap_or(1),
             UncleanStop::Trusted => 0,
         };
-        if self.metadata.with(|image| image.strict_min_isr != needs) {
-            match self.propose(&Command::Distrust { needs }).await {
+        if self.metadata.with_image(|image| image.strict_min_isr != min_isr) {
+            match self.propose(&MetadataCommand::SetStrictMinIsr { min_isr }).await {
                 CommandResult::Done { .. } => {}
-                other => return out.with_error_code(error_code(&other)),
+                other => return out.with_error_code(rejection_code(&other)),
             }
         }
-        let command = Command::Register {
+        let command = MetadataCommand::RegisterBroker {
             broker,
             incarnation: request.incarnation_id.as_u128(),
             election: self.election_policy(),
-            keeps: self.bugs.restart_keeps_epoch,
-            empty: request.log_dirs.is_empty() && !self.bugs.emptied_in_sync,
+            keep_leader_epochs: self.bugs.restart_keeps_epoch,
+            disk_empty: request.log_dirs.is_empty() && !self.bugs.emptied_in_sync,
         };
         match self.propose(&command).await {
-            CommandResult::Registered { epoch } => {
+            CommandResult::Registered { broker_epoch } => {
                 self.sessions.lock().record_heartbeat(broker, self.host.now());
-                out.with_broker_epoch(epoch)
+                out.with_broker_epoch(broker_epoch)
             }
-            other => out.with_error_code(error_code(&other)),
+            other => out.with_error_code(rejection_code(&other)),
         }
     }
 
     async fn serve_heartbeat(&self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
         let out = BrokerHeartbeatResponse::default().with_is_fenced(true);
         let is_controller = self.is_controller();
-        self.sessions.lock().set_controller(is_controller);
+        self.sessions.lock().set_is_controller(is_controller);
         if !is_controller {
             return out.with_error_code(ResponseError::NotController.code());
         }
         let id = request.broker_id.0;
         let epoch = request.broker_epoch;
-        let registered = self.metadata.with(|image| image.brokers.get(&id).cloned());
+        let registered = self.metadata.with_image(|image| image.brokers.get(&id).cloned());
         let Some(broker) = registered.filter(|broker| broker.epoch == epoch) else {
             return out.with_error_code(ResponseError::StaleBrokerEpoch.code());
         };
         self.sessions.lock().record_heartbeat(id, self.host.now());
         if request.want_shut_down {
-            return match self.fence(id, epoch).await {
+            return match self.fence_broker(id, epoch).await {
                 CommandResult::Done { .. } => out.with_should_shut_down(true),
-                other => out.with_error_code(error_code(&other)),
+                other => out.with_error_code(rejection_code(&other)),
             };
         }
-        let caught_up = request.current_metadata_offset >= broker.changed_at as i64;
+        let caught_up = request.current_metadata_offset >= broker.last_change_index as i64;
         let out = out.with_is_caught_up(caught_up);
         if broker.fenced && caught_up && !request.want_fence {
-            return match self.unfence(id, epoch).await {
+            return match self.unfence_broker(id, epoch).await {
                 CommandResult::Done { .. } => out.with_is_fenced(false),
-                other => out.with_error_code(error_code(&other)),
+                other => out.with_error_code(rejection_code(&other)),
             };
         }
         out.with_is_fenced(broker.fenced)
     }
 
-    async fn serve_alter(&self, request: AlterPartitionRequest) -> AlterPartitionResponse {
+    async fn serve_alter_partition(
+        &self,
+        request: AlterPartitionRequest,
+    ) -> AlterPartitionResponse {
         let requester = (request.broker_id.0, request.broker_epoch);
         let mut out = AlterPartitionResponse::default();
         let watermark_error = self.serve_watermarks(&request).await;
@@ -179,10 +185,13 @@ impl Control {
                 }
             }
         }
-        for ends in ends.chunks(MAX_WATERMARKS) {
-            match self.propose(&Command::Watermarks { ends: ends.to_vec() }).await {
+        for ends in ends.chunks(MAX_WATERMARKS_PER_COMMAND) {
+            match self
+                .propose(&MetadataCommand::RaiseWatermarks { watermarks: ends.to_vec() })
+                .await
+            {
                 CommandResult::Done { .. } => {}
-                other => return error_code(&other),
+                other => return rejection_code(&other),
             }
         }
         0
@@ -191,7 +200,7 @@ impl Control {
     async fn serve_isr_change(
         &self,
         (broker, epoch): (i32, i64),
-        topic: u64,
+        topic_id: u64,
         wish: PartitionRequest,
     ) -> PartitionData {
         let out = PartitionData::default().with_partition_index(wish.partition_index);
@@ -204,8 +213,8 @@ impl Control {
         if !epochs_valid || !all_are_members || !self.is_member(broker) {
             return reject(ResponseError::InvalidRequest);
         }
-        let command = Command::Alter {
-            topic,
+        let command = MetadataCommand::AlterIsr {
+            topic_id,
             partition,
             broker,
             broker_epoch: epoch,
@@ -214,35 +223,44 @@ impl Control {
             isr: wish.new_isr.iter().take(self.members.all.len()).map(|b| b.0).collect(),
         };
         match self.propose(&command).await {
-            CommandResult::Altered { leader, leader_epoch, partition_epoch, isr } => out
+            CommandResult::IsrAltered { leader, leader_epoch, partition_epoch, isr } => out
                 .with_leader_id(leader.into())
                 .with_leader_epoch(leader_epoch)
                 .with_partition_epoch(partition_epoch)
                 .with_isr(isr.into_iter().map(Into::into).collect()),
-            other => out.with_error_code(error_code(&other)),
+            other => out.with_error_code(rejection_code(&other)),
         }
     }
 
-    async fn serve_ids(&self, request: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse {
+    async fn serve_producer_ids(
+        &self,
+        request: AllocateProducerIdsRequest,
+    ) -> AllocateProducerIdsResponse {
         let out = AllocateProducerIdsResponse::default();
         let broker = request.broker_id.0;
-        let epoch = request.broker_epoch;
-        if !self.is_member(broker) || epoch < 0 {
+        let broker_epoch = request.broker_epoch;
+        if !self.is_member(broker) || broker_epoch < 0 {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }
         let is_controller = self.is_controller();
         let is_first_allocation = {
             let mut sessions = self.sessions.lock();
-            sessions.set_controller(is_controller);
+            sessions.set_is_controller(is_controller);
             !std::mem::replace(&mut sessions.has_allocated_ids, is_controller)
         };
-        let afresh = self.bugs.producer_id_reused && is_controller && is_first_allocation;
-        let command = Command::Ids { broker, epoch, count: ID_BLOCK_SIZE, afresh };
+        let restart_from_zero =
+            self.bugs.producer_id_reused && is_controller && is_first_allocation;
+        let command = MetadataCommand::AllocateProducerIds {
+            broker,
+            broker_epoch,
+            count: PRODUCER_ID_BLOCK_SIZE,
+            restart_from_zero,
+        };
         match self.propose(&command).await {
-            CommandResult::Ids { first } => {
-                out.with_producer_id_start(first.into()).with_producer_id_len(ID_BLOCK_SIZE as i32)
-            }
-            other => out.with_error_code(error_code(&other)),
+            CommandResult::ProducerIdsAllocated { first_id } => out
+                .with_producer_id_start(first_id.into())
+                .with_producer_id_len(PRODUCER_ID_BLOCK_SIZE as i32),
+            other => out.with_error_code(rejection_code(&other)),
         }
     }
 }

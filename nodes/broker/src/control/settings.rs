@@ -9,8 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::coding::Coded;
-use crate::config::Own;
+use crate::coding::BinaryCodec;
+use crate::config::BrokerSettings;
 
 /// Kafka's value for "no limit".
 const UNLIMITED: i64 = -1;
@@ -21,27 +21,27 @@ fn zero_to_unlimited(value: u64) -> i64 {
 }
 
 /// The definition of a setting that a topic can override.
-pub(crate) struct SettingSpec {
+pub(crate) struct TopicSettingSpec {
     /// The setting's key in the metadata log.
-    key: u8,
+    log_key: u8,
     pub(crate) name: &'static str,
     /// Kafka's name for the broker setting that applies if the topic has no override.
-    pub(crate) broker_name: &'static str,
+    pub(crate) broker_setting_name: &'static str,
     /// The inclusive range of valid values.
     pub(crate) min: i64,
     pub(crate) max: i64,
     /// Reads the broker-level value from the broker's configuration.
-    pub(crate) broker_value: fn(&Own) -> i64,
+    pub(crate) broker_value: fn(&BrokerSettings) -> i64,
     pub(crate) doc: &'static str,
 }
 
 macro_rules! known {
     ($($doc:literal $key:literal $name:literal $broker:literal $min:tt..$max:tt $value:expr;)+) => {
         /// All settings that a topic can override, sorted by name.
-        pub(crate) static TOPIC_SETTINGS: &[SettingSpec] = &[$(SettingSpec {
-            key: $key,
+        pub(crate) static TOPIC_SETTINGS: &[TopicSettingSpec] = &[$(TopicSettingSpec {
+            log_key: $key,
             name: $name,
-            broker_name: $broker,
+            broker_setting_name: $broker,
             min: $min,
             max: $max,
             broker_value: $value,
@@ -69,41 +69,41 @@ known! {
 }
 
 /// A Kafka setting that has the same value for every topic.
-pub(crate) struct FixedSetting {
+pub(crate) struct FixedTopicSetting {
     pub(crate) name: &'static str,
-    pub(crate) value: fn(&Own) -> &'static str,
+    pub(crate) value: fn(&BrokerSettings) -> &'static str,
     /// Whether the value is a list.
     pub(crate) is_list: bool,
     pub(crate) doc: &'static str,
 }
 
 /// All fixed settings, sorted by name.
-pub(crate) static FIXED_SETTINGS: &[FixedSetting] = &[
-    FixedSetting {
+pub(crate) static FIXED_TOPIC_SETTINGS: &[FixedTopicSetting] = &[
+    FixedTopicSetting {
         name: "cleanup.policy",
         value: |_| "delete",
         is_list: true,
         doc: "Old records are deleted; compaction is not supported.",
     },
-    FixedSetting {
+    FixedTopicSetting {
         name: "compression.type",
         value: |_| "producer",
         is_list: false,
         doc: "Batches are stored with the producer's compression.",
     },
-    FixedSetting {
+    FixedTopicSetting {
         name: "message.timestamp.type",
         value: |_| "CreateTime",
         is_list: false,
         doc: "Records keep the timestamp set by the producer.",
     },
-    FixedSetting {
+    FixedTopicSetting {
         name: "preallocate",
         value: |_| "false",
         is_list: false,
         doc: "Segment files are not preallocated; they grow as they are written.",
     },
-    FixedSetting {
+    FixedTopicSetting {
         name: "unclean.leader.election.enable",
         value: |config| if config.unclean_election { "true" } else { "false" },
         is_list: false,
@@ -113,21 +113,21 @@ pub(crate) static FIXED_SETTINGS: &[FixedSetting] = &[
 
 /// A topic's setting overrides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settings {
+pub(crate) struct TopicOverrides {
     by_key: BTreeMap<u8, i64>,
 }
 
 /// A change to one setting: its key, whether to set (true) or remove (false) the override, and the
 /// value's bits.
-pub(crate) type Change = (u8, bool, u64);
+pub(crate) type SettingChange = (u8, bool, u64);
 
 /// The maximum number of changes in one command.
-pub(super) const MAX_CHANGES: usize = 64;
+pub(super) const MAX_SETTING_CHANGES: usize = 64;
 
-impl Settings {
+impl TopicOverrides {
     /// Returns the topic's override for the setting `name`, or else the broker's value from
     /// `config`.
-    pub(crate) fn effective_value(&self, name: &str, config: &Own) -> i64 {
+    pub(crate) fn effective_value(&self, name: &str, config: &BrokerSettings) -> i64 {
         let spec = TOPIC_SETTINGS.iter().find(|spec| spec.name == name);
         spec.map_or(UNLIMITED, |spec| {
             spec.override_in(self).unwrap_or_else(|| (spec.broker_value)(config))
@@ -144,13 +144,13 @@ impl Settings {
     }
 
     /// Whether `changes` are already in effect.
-    pub(super) fn already_reflects(&self, changes: &[Change]) -> bool {
-        let wanted = |(_, is_set, bits): &Change| is_set.then_some(*bits as i64);
+    pub(super) fn already_reflects(&self, changes: &[SettingChange]) -> bool {
+        let wanted = |(_, is_set, bits): &SettingChange| is_set.then_some(*bits as i64);
         changes.iter().all(|change| self.by_key.get(&change.0).copied() == wanted(change))
     }
 
     /// Applies `changes` to the overrides.
-    pub(super) fn apply(&mut self, changes: &[Change]) {
+    pub(super) fn apply(&mut self, changes: &[SettingChange]) {
         for (key, is_set, bits) in changes {
             match is_set {
                 true => self.by_key.insert(*key, *bits as i64),
@@ -161,22 +161,22 @@ impl Settings {
 }
 
 /// Encoded as a count followed by key-value pairs in key order.
-impl Coded for Settings {
-    fn put(&self, out: &mut Vec<u8>) {
+impl BinaryCodec for TopicOverrides {
+    fn encode_into(&self, out: &mut Vec<u8>) {
         out.push(self.by_key.len() as u8);
-        self.by_key.iter().for_each(|(key, value)| (*key, *value as u64).put(out));
+        self.by_key.iter().for_each(|(key, value)| (*key, *value as u64).encode_into(out));
     }
 
-    fn take(from: &mut &[u8]) -> Option<Settings> {
+    fn decode_from(from: &mut &[u8]) -> Option<TopicOverrides> {
         let mut by_key = BTreeMap::new();
-        for _ in 0..u8::take(from)? {
-            let (key, bits) = <(u8, u64)>::take(from)?;
+        for _ in 0..u8::decode_from(from)? {
+            let (key, bits) = <(u8, u64)>::decode_from(from)?;
             if by_key.last_key_value().is_some_and(|(last, _)| *last >= key) {
                 return None;
             }
             by_key.insert(key, bits as i64);
         }
-        Some(Settings { by_key })
+        Some(TopicOverrides { by_key })
     }
 }
 
@@ -194,23 +194,23 @@ pub(crate) enum ConfigOp<'a> {
 
 /// Validates an operation and converts it to a change. Returns `None` if a fixed setting already
 /// has the requested value, and an error message if the operation is invalid.
-pub(crate) fn parse_change(
+pub(crate) fn parse_setting_change(
     name: &str,
     op: ConfigOp<'_>,
-    config: &Own,
-) -> Result<Option<Change>, String> {
+    config: &BrokerSettings,
+) -> Result<Option<SettingChange>, String> {
     if let Some(spec) = TOPIC_SETTINGS.iter().find(|spec| spec.name == name) {
         return match op {
             ConfigOp::Set(text) => {
-                spec.parse(text).map(|value| Some((spec.key, true, value as u64)))
+                spec.parse(text).map(|value| Some((spec.log_key, true, value as u64)))
             }
-            ConfigOp::Reset => Ok(Some((spec.key, false, 0))),
+            ConfigOp::Reset => Ok(Some((spec.log_key, false, 0))),
             ConfigOp::Append(_) | ConfigOp::Subtract(_) => {
                 Err(format!("{name} is a number, so there is no list to change"))
             }
         };
     }
-    let fixed = FIXED_SETTINGS.iter().find(|fixed| fixed.name == name);
+    let fixed = FIXED_TOPIC_SETTINGS.iter().find(|fixed| fixed.name == name);
     let fixed = fixed.ok_or_else(|| format!("unknown topic setting {name}"))?;
     let value = (fixed.value)(config);
     match op {
@@ -224,9 +224,9 @@ pub(crate) fn parse_change(
     }
 }
 
-impl SettingSpec {
+impl TopicSettingSpec {
     fn parse(&self, text: &str) -> Result<i64, String> {
-        let SettingSpec { name, min, max, .. } = self;
+        let TopicSettingSpec { name, min, max, .. } = self;
         let value = text.trim().parse::<i64>();
         let value = value.map_err(|_| format!("{name} must be an integer, got `{text}`"))?;
         match (*min..=*max).contains(&value) {
@@ -237,8 +237,8 @@ impl SettingSpec {
     }
 
     /// Returns the topic's override for this setting, if any.
-    pub(crate) fn override_in(&self, settings: &Settings) -> Option<i64> {
-        settings.by_key.get(&self.key).copied()
+    pub(crate) fn override_in(&self, settings: &TopicOverrides) -> Option<i64> {
+        settings.by_key.get(&self.log_key).copied()
     }
 }
 
@@ -246,14 +246,14 @@ impl SettingSpec {
 mod tests {
     use super::*;
 
-    fn set(name: &str, value: &str) -> Result<Option<Change>, String> {
-        parse_change(name, ConfigOp::Set(value), &Own::default())
+    fn parse_set_op(name: &str, value: &str) -> Result<Option<SettingChange>, String> {
+        parse_setting_change(name, ConfigOp::Set(value), &BrokerSettings::default())
     }
 
     #[test]
     fn numeric_values_are_range_checked() {
-        assert_eq!(set("retention.ms", "-1"), Ok(Some((4, true, u64::MAX))));
-        assert_eq!(set("min.insync.replicas", " 2 "), Ok(Some((2, true, 2))));
+        assert_eq!(parse_set_op("retention.ms", "-1"), Ok(Some((4, true, u64::MAX))));
+        assert_eq!(parse_set_op("min.insync.replicas", " 2 "), Ok(Some((2, true, 2))));
         let invalid = [
             ("retention.ms", "-2", "must be at least -1, got -2"),
             ("segment.bytes", "4095", "must be from 4096 to 1073741824, got 4095"),
@@ -261,32 +261,43 @@ mod tests {
             ("retention.hours", "1", "unknown topic setting retention.hours"),
         ];
         for (name, value, expected) in invalid {
-            let why = set(name, value).unwrap_err();
+            let why = parse_set_op(name, value).unwrap_err();
             assert!(why.contains(expected), "{why}");
         }
     }
 
     #[test]
     fn fixed_settings_accept_only_their_fixed_value() {
-        for fixed in FIXED_SETTINGS {
-            assert_eq!(set(fixed.name, (fixed.value)(&Own::default())), Ok(None));
-            assert_eq!(parse_change(fixed.name, ConfigOp::Reset, &Own::default()), Ok(None));
+        for fixed in FIXED_TOPIC_SETTINGS {
+            assert_eq!(
+                parse_set_op(fixed.name, (fixed.value)(&BrokerSettings::default())),
+                Ok(None)
+            );
+            assert_eq!(
+                parse_setting_change(fixed.name, ConfigOp::Reset, &BrokerSettings::default()),
+                Ok(None)
+            );
         }
         for value in ["compact", "compact,delete"] {
-            let why = set("cleanup.policy", value).unwrap_err();
+            let why = parse_set_op("cleanup.policy", value).unwrap_err();
             assert_eq!(why, "cleanup.policy is `delete` for all topics, and cannot be changed");
         }
-        let config = Own::default();
-        assert_eq!(parse_change("cleanup.policy", ConfigOp::Append("delete"), &config), Ok(None));
-        assert!(parse_change("cleanup.policy", ConfigOp::Subtract("delete"), &config).is_err());
+        let config = BrokerSettings::default();
+        assert_eq!(
+            parse_setting_change("cleanup.policy", ConfigOp::Append("delete"), &config),
+            Ok(None)
+        );
+        assert!(
+            parse_setting_change("cleanup.policy", ConfigOp::Subtract("delete"), &config).is_err()
+        );
         for op in [ConfigOp::Append("1"), ConfigOp::Subtract("1")] {
             assert!(
-                parse_change("retention.ms", op, &config)
+                parse_setting_change("retention.ms", op, &config)
                     .unwrap_err()
                     .ends_with("no list to change")
             );
             assert!(
-                parse_change("preallocate", op, &config)
+                parse_setting_change("preallocate", op, &config)
                     .unwrap_err()
                     .ends_with("no list to change")
             );
@@ -295,17 +306,17 @@ mod tests {
 
     #[test]
     fn topic_override_takes_precedence_over_broker_value() {
-        let config = Own::default();
-        let mut settings = Settings::default();
+        let config = BrokerSettings::default();
+        let mut settings = TopicOverrides::default();
         let name = "max.message.bytes";
         let broker_value = config.message_max.0 as i64;
         assert_eq!(settings.effective_value(name, &config), broker_value);
         settings.apply(&[(1, true, 5000), (200, true, 7)]);
         assert_eq!(settings.effective_value(name, &config), 5000);
         let mut bytes = Vec::new();
-        settings.put(&mut bytes);
+        settings.encode_into(&mut bytes);
         assert_eq!(
-            Settings::take(&mut &bytes[..]),
+            TopicOverrides::decode_from(&mut &bytes[..]),
             Some(settings.clone()),
             "unknown keys round-trip too"
         );

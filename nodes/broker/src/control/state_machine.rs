@@ -8,60 +8,69 @@ use std::io;
 
 use bytes::Bytes;
 use host::{Chunks, Thread, Work};
-use raft_driver::rope::Reader;
-use raft_driver::{Image as Snapshot, Settling, StateMachine, foreign};
+use raft_driver::rope::RopeReader;
+use raft_driver::{
+    SnapshotImage as Snapshot, StateMachine, StateMachineFuture, unknown_format_error,
+};
 
-use super::command::{Command, CommandResult};
+use super::command::{CommandResult, MetadataCommand};
 use super::encoding;
 use super::groups::SharedGroupStore;
-use super::image::{Image, rejected};
-use super::metadata::Metadata;
-use crate::groups::entry::Entry;
+use super::image::{MetadataImage, rejected_result};
+use super::metadata::MetadataCache;
+use crate::groups::entry::GroupLogEntry;
 use crate::groups::store::GroupStore;
-use crate::rules::Plants;
+use crate::rules::InjectedBugs;
 use kafka_protocol::ResponseError;
 
 /// The state machine of the metadata Raft group.
 pub(crate) struct MetadataStateMachine {
-    metadata: Metadata,
+    metadata: MetadataCache,
     group_store: SharedGroupStore,
-    bugs: Plants,
+    bugs: InjectedBugs,
     /// The apply thread.
     thread: Thread,
     /// The sizes, in bytes, of applied commands whose CPU cost has not been charged yet.
-    uncharged: Vec<u64>,
+    uncharged_command_sizes: Vec<u64>,
 }
 
 impl MetadataStateMachine {
     /// Creates a state machine that updates the given metadata and group store.
     pub(super) fn new(
-        (metadata, group_store): (Metadata, SharedGroupStore),
+        (metadata, group_store): (MetadataCache, SharedGroupStore),
         thread: Thread,
-        bugs: Plants,
+        bugs: InjectedBugs,
     ) -> MetadataStateMachine {
-        MetadataStateMachine { metadata, group_store, bugs, thread, uncharged: Vec::new() }
+        MetadataStateMachine {
+            metadata,
+            group_store,
+            bugs,
+            thread,
+            uncharged_command_sizes: Vec::new(),
+        }
     }
 
     /// Applies an encoded consumer group entry.
     fn apply_group_entry(&self, payload: &[u8]) -> CommandResult {
-        let Some(mut entry) = Entry::decode(payload) else {
-            return rejected(ResponseError::InvalidRequest);
+        let Some(mut entry) = GroupLogEntry::decode(payload) else {
+            return rejected_result(ResponseError::InvalidRequest);
         };
-        if let Entry::Commit { offsets, .. } = &mut entry {
+        if let GroupLogEntry::CommitOffsets { offsets, .. } = &mut entry {
             // A topic may have been deleted since the commit was proposed.
-            let exists = |image: &Image, topic: &str| image.topics.contains_key(topic);
-            self.metadata.with(|image| offsets.0.retain(|offset| exists(image, &offset.topic)));
+            let exists = |image: &MetadataImage, topic: &str| image.topics.contains_key(topic);
+            self.metadata
+                .with_image(|image| offsets.0.retain(|offset| exists(image, &offset.topic)));
         }
         match self.group_store.with_mut(|store| store.apply(&entry, self.bugs)) {
             Ok(()) => CommandResult::Done { changed: true },
-            Err(why) => rejected(why),
+            Err(why) => rejected_result(why),
         }
     }
 
     /// Deletes a topic and all committed offsets for it.
-    fn delete_topic(&self, index: u64, topic: u64) -> CommandResult {
-        let name = self.metadata.with(|image| image.topic_name(topic).cloned());
-        let outcome = self.metadata.apply(index, &Command::Delete { topic });
+    fn delete_topic(&self, index: u64, topic_id: u64) -> CommandResult {
+        let name = self.metadata.with_image(|image| image.topic_name(topic_id).cloned());
+        let outcome = self.metadata.apply(index, &MetadataCommand::DeleteTopic { topic_id });
         if let Some(name) = name {
             self.group_store.with_mut(|store| store.remove_topic_offsets(&name));
         }
@@ -71,18 +80,18 @@ impl MetadataStateMachine {
 
 impl StateMachine for MetadataStateMachine {
     fn knows(&self, context: &[u8]) -> bool {
-        Command::decode(context).is_some_and(|command| command.is_known())
+        MetadataCommand::decode(context).is_some_and(|command| command.is_known())
     }
 
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, payload: &Bytes) -> Bytes {
-        self.uncharged.push((context.len() + payload.len()) as u64);
-        let command =
-            Command::decode(context).expect("Raft only applies commands that `knows` accepted");
+        self.uncharged_command_sizes.push((context.len() + payload.len()) as u64);
+        let command = MetadataCommand::decode(context)
+            .expect("Raft only applies commands that `knows` accepted");
         let outcome = match command {
-            Command::Group { .. } => self.apply_group_entry(payload),
-            Command::Delete { topic } => self.delete_topic(index, topic),
+            MetadataCommand::ApplyGroupEntry { .. } => self.apply_group_entry(payload),
+            MetadataCommand::DeleteTopic { topic_id } => self.delete_topic(index, topic_id),
             _ if command.is_valid() => self.metadata.apply(index, &command),
-            _ => rejected(ResponseError::InvalidRequest),
+            _ => rejected_result(ResponseError::InvalidRequest),
         };
         outcome.encode().into()
     }
@@ -90,39 +99,40 @@ impl StateMachine for MetadataStateMachine {
     fn snapshot(&self) -> Snapshot {
         let mut out = Snapshot::new();
         let groups = self.group_store.with(encoding::encode_groups);
-        out.push(self.metadata.with(|image| encoding::encode(image, groups)));
+        out.push(self.metadata.with_image(|image| encoding::encode_snapshot(image, groups)));
         out
     }
 
     fn restore(&mut self, image: Chunks) -> io::Result<()> {
-        let bytes = Reader::new(&image).take(image.len()).unwrap_or_default();
+        let bytes = RopeReader::new(&image).take(image.len()).unwrap_or_default();
         // The snapshot file was intact, so a decoding failure means an unsupported format, not
         // corruption.
-        let (image, groups) =
-            encoding::decode(&bytes).ok_or_else(|| foreign("the metadata in a snapshot"))?;
-        self.metadata.replace(image);
+        let (image, groups) = encoding::decode_snapshot(&bytes)
+            .ok_or_else(|| unknown_format_error("the metadata in a snapshot"))?;
+        self.metadata.replace_image(image);
         self.group_store.with_mut(|store| *store = groups);
         Ok(())
     }
 
     fn state_hash(&self) -> u64 {
         self.metadata
-            .with(|image| image.hash())
+            .with_image(|image| image.hash())
             .wrapping_add(self.group_store.with(GroupStore::hash))
     }
 
     fn size(&self) -> u64 {
-        self.metadata.with(encoding::size) + self.group_store.with(GroupStore::size)
+        self.metadata.with_image(encoding::estimate_snapshot_size)
+            + self.group_store.with(GroupStore::approx_encoded_size)
     }
 
     fn settles(&self) -> bool {
         true
     }
 
-    fn settle(&mut self) -> Option<Settling> {
-        let uncharged = std::mem::take(&mut self.uncharged);
+    fn settle(&mut self) -> Option<StateMachineFuture> {
+        let uncharged = std::mem::take(&mut self.uncharged_command_sizes);
         let thread = self.thread.clone();
-        (!uncharged.is_empty()).then(|| -> Settling {
+        (!uncharged.is_empty()).then(|| -> StateMachineFuture {
             Box::pin(async move {
                 for bytes in uncharged {
                     thread.run(Work { kind: "metadata_apply", bytes }, || ()).await;

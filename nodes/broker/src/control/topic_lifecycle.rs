@@ -7,13 +7,13 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::command::{CommandResult, MAX_HOSTS};
-use super::image::{Image, PartitionState, Topic, rejected};
-use super::settings::{self, Settings};
-use super::topics::{MAX_PARTITIONS, MAX_TOPIC_PARTITIONS, is_valid_topic_name};
+use super::image::{MetadataImage, PartitionState, TopicImage, rejected_result};
+use super::settings::{self, TopicOverrides};
+use super::topics::{MAX_CLUSTER_PARTITIONS, MAX_TOPIC_PARTITIONS, is_valid_topic_name};
 
-impl Image {
+impl MetadataImage {
     /// Checks that a topic with these parameters can be created on hosts 1 to `hosts`.
-    pub(crate) fn check_create(
+    pub(crate) fn check_create_topic(
         &self,
         name: &str,
         hosts: u8,
@@ -26,7 +26,7 @@ impl Image {
             return Err(ResponseError::TopicAlreadyExists);
         }
         let total = self.partition_count().saturating_add(partitions);
-        if !(1..=MAX_TOPIC_PARTITIONS).contains(&partitions) || total > MAX_PARTITIONS {
+        if !(1..=MAX_TOPIC_PARTITIONS).contains(&partitions) || total > MAX_CLUSTER_PARTITIONS {
             return Err(ResponseError::InvalidPartitions);
         }
         if !(1..=hosts.min(MAX_HOSTS as u8)).contains(&replication) {
@@ -65,96 +65,102 @@ impl Image {
                 candidates.iter().copied().filter(|host| self.is_alive(*host)).collect();
             let leader = isr[0];
             let replicas = candidates;
-            let leader_epoch = self.first_epoch;
+            let leader_epoch = self.initial_leader_epoch;
             let new = PartitionState::default();
             Arc::new(PartitionState { replicas, isr, leader, leader_epoch, ..new })
         };
         (0..count as i32).map(state).collect()
     }
 
-    pub(super) fn create(
+    pub(super) fn create_topic(
         &mut self,
         index: u64,
         name: &Arc<str>,
         hosts: u8,
         (partitions, replication): (u32, u8),
-        settings: Settings,
+        settings: TopicOverrides,
     ) -> Result<CommandResult, CommandResult> {
-        self.check_create(name, hosts, (partitions, replication)).map_err(rejected)?;
+        self.check_create_topic(name, hosts, (partitions, replication)).map_err(rejected_result)?;
         let partitions = self.place_partitions(partitions, hosts, usize::from(replication));
         let id = index;
-        let first_epoch = self.first_epoch;
-        self.add_topic(name.clone(), Topic { id, first_epoch, settings, partitions });
-        Ok(CommandResult::Created { topic: index })
+        let initial_leader_epoch = self.initial_leader_epoch;
+        self.add_topic(name.clone(), TopicImage { id, initial_leader_epoch, settings, partitions });
+        Ok(CommandResult::TopicCreated { topic_id: index })
     }
 
     /// Deletes a topic. Partitions created later start at a leader epoch above any that this topic
     /// used.
-    pub(super) fn delete(&mut self, topic: u64) -> Result<CommandResult, CommandResult> {
+    pub(super) fn delete_topic(&mut self, topic: u64) -> Result<CommandResult, CommandResult> {
         let (_, deleted) = self.take_topic(topic)?;
         let last = deleted.partitions.iter().map(|state| state.leader_epoch).max().unwrap_or(0);
-        self.first_epoch = self.first_epoch.max(last).saturating_add(1);
+        self.initial_leader_epoch = self.initial_leader_epoch.max(last).saturating_add(1);
         Ok(CommandResult::Done { changed: true })
     }
 
     /// Checks that `topic` can grow to `partitions` partitions.
-    pub(crate) fn check_extend(
+    pub(crate) fn check_grow_topic(
         &self,
-        topic: &Topic,
+        topic: &TopicImage,
         hosts: u8,
         partitions: u32,
     ) -> Result<(), ResponseError> {
         let current = topic.partitions.len() as u32;
         let total = self.partition_count().saturating_add(partitions.saturating_sub(current));
-        if partitions <= current || partitions > MAX_TOPIC_PARTITIONS || total > MAX_PARTITIONS {
+        if partitions <= current
+            || partitions > MAX_TOPIC_PARTITIONS
+            || total > MAX_CLUSTER_PARTITIONS
+        {
             return Err(ResponseError::InvalidPartitions);
         }
         self.check_any_host_alive(hosts)
     }
 
-    pub(super) fn extend(
+    pub(super) fn grow_topic(
         &mut self,
         topic: u64,
         hosts: u8,
         partitions: u32,
     ) -> Result<CommandResult, CommandResult> {
         let existing = self.topic_name(topic).and_then(|name| self.topics.get(name));
-        let existing = existing.ok_or_else(|| rejected(ResponseError::UnknownTopicOrPartition))?;
-        self.check_extend(existing, hosts, partitions).map_err(rejected)?;
+        let existing =
+            existing.ok_or_else(|| rejected_result(ResponseError::UnknownTopicOrPartition))?;
+        self.check_grow_topic(existing, hosts, partitions).map_err(rejected_result)?;
         let replication = existing.partitions[0].replicas.len();
         let new = self.place_partitions(
             partitions - existing.partitions.len() as u32,
             hosts,
             replication,
         );
-        self.change_topic(topic, |existing| existing.partitions.extend(new))?;
+        self.update_topic(topic, |existing| existing.partitions.extend(new))?;
         Ok(CommandResult::Done { changed: true })
     }
 
-    pub(super) fn configure(
+    pub(super) fn configure_topic(
         &mut self,
         topic: u64,
-        changes: &[settings::Change],
+        changes: &[settings::SettingChange],
     ) -> Result<CommandResult, CommandResult> {
-        let changed = self.change_topic(topic, |existing| {
+        let changed = self.update_topic(topic, |existing| {
             let before = existing.settings.clone();
             existing.settings.apply(changes);
             // The high watermark may now advance under a different minimum ISR size, so the
             // eligible replicas are no longer known to be complete.
-            existing.partitions.iter_mut().filter(|state| !state.eligible.is_empty()).for_each(
-                |state| {
-                    Arc::make_mut(state).eligible.clear();
-                },
-            );
+            existing
+                .partitions
+                .iter_mut()
+                .filter(|state| !state.eligible_replicas.is_empty())
+                .for_each(|state| {
+                    Arc::make_mut(state).eligible_replicas.clear();
+                });
             existing.settings != before
         })?;
         Ok(CommandResult::Done { changed })
     }
 
-    fn change_topic<T>(
+    fn update_topic<T>(
         &mut self,
         topic: u64,
-        change: impl FnOnce(&mut Topic) -> T,
+        change: impl FnOnce(&mut TopicImage) -> T,
     ) -> Result<T, CommandResult> {
         let (name, mut existing) = self.take_topic(topic)?;
         let result = change(Arc::make_mut(&mut existing));

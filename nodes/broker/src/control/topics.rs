@@ -27,25 +27,25 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::Control;
-use super::command::{Command, CommandResult, MAX_TOPIC_NAME_LEN, MAX_V1_PARTITIONS};
-use super::image::{Image, PartitionState, Topic};
+use super::ControlPlane;
+use super::command::{CommandResult, MAX_TOPIC_NAME_LEN, MAX_V1_PARTITIONS, MetadataCommand};
+use super::image::{MetadataImage, PartitionState, TopicImage};
 use super::peers::{ControllerRequest, ControllerResponse};
-use super::serve::error_code;
-use super::settings::{self, ConfigOp, Settings};
-use crate::wire::{text, topic_name};
+use super::serve::rejection_code;
+use super::settings::{self, ConfigOp, TopicOverrides};
+use crate::wire::{str_bytes, topic_name};
 
 /// The maximum number of partitions per topic.
 pub(crate) const MAX_TOPIC_PARTITIONS: u32 = 1000;
 /// The maximum number of partitions across all topics.
-pub(crate) const MAX_PARTITIONS: u32 = 10_000;
+pub(crate) const MAX_CLUSTER_PARTITIONS: u32 = 10_000;
 /// The maximum time that a Metadata request waits for the leaders of an automatically created
 /// topic.
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The cluster id reported to clients.
 const CLUSTER_ID: &str = "wavetank";
 /// The value of the authorised operations fields when they are not reported.
-const UNKNOWN_OPERATIONS: i32 = i32::MIN;
+const AUTHORIZED_OPS_OMITTED: i32 = i32::MIN;
 
 /// Whether `name` is a valid topic name.
 pub(crate) fn is_valid_topic_name(name: &str) -> bool {
@@ -55,26 +55,26 @@ pub(crate) fn is_valid_topic_name(name: &str) -> bool {
 }
 
 /// Converts a number to the UUID type of Kafka's messages.
-pub(super) fn uuid<T: TryFrom<Vec<u8>>>(number: u128) -> T {
+pub(super) fn uuid_from_u128<T: TryFrom<Vec<u8>>>(number: u128) -> T {
     let converted = T::try_from(number.to_be_bytes().to_vec());
     converted.unwrap_or_else(|_| unreachable!("any 16 bytes form a valid UUID"))
 }
 
 /// Returns a topic's UUID in Kafka's messages: the index of the log entry that created it.
-pub(crate) fn topic_id<T: TryFrom<Vec<u8>>>(topic: u64) -> T {
-    uuid(u128::from(topic))
+pub(crate) fn topic_uuid<T: TryFrom<Vec<u8>>>(topic: u64) -> T {
+    uuid_from_u128(u128::from(topic))
 }
 
-fn host_and_port(addr: &str) -> (StrBytes, i32) {
+fn split_host_port(addr: &str) -> (StrBytes, i32) {
     let (host, port) = addr.rsplit_once(':').unwrap_or((addr, "0"));
-    (text(host), port.parse().unwrap_or(0))
+    (str_bytes(host), port.parse().unwrap_or(0))
 }
 
-fn brokers(ids: &[i32]) -> Vec<BrokerId> {
+fn to_broker_ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().map(|id| BrokerId(*id)).collect()
 }
 
-impl Control {
+impl ControlPlane {
     /// Handles a Metadata request.
     pub(crate) async fn handle_metadata(
         &self,
@@ -90,7 +90,7 @@ impl Control {
         let auto_create = self.config.auto_create && request.allow_auto_topic_creation;
         let topics = match requested {
             None => {
-                let image = self.metadata.full_image();
+                let image = self.metadata.unfiltered_image();
                 image
                     .topics
                     .iter()
@@ -116,15 +116,15 @@ impl Control {
             .with_cluster_id(Some(StrBytes::from_static_str(CLUSTER_ID)))
             .with_controller_id(self.advertised_controller().into())
             .with_topics(topics)
-            .with_cluster_authorized_operations(UNKNOWN_OPERATIONS)
+            .with_cluster_authorized_operations(AUTHORIZED_OPS_OMITTED)
     }
 
     /// Returns the id, host and client port of each live broker. Always includes this broker.
     fn live_brokers(&self) -> Vec<(BrokerId, StrBytes, i32)> {
-        let image = self.metadata.full_image();
+        let image = self.metadata.unfiltered_image();
         let all = self.members.all.iter().map(|member| (member.id as i32, &member.client_addr.0));
-        let live = all.filter(|(id, _)| image.is_alive(*id) || *id == self.me);
-        let endpoints = live.map(|(id, addr)| (id, host_and_port(addr)));
+        let live = all.filter(|(id, _)| image.is_alive(*id) || *id == self.broker_id);
+        let endpoints = live.map(|(id, addr)| (id, split_host_port(addr)));
         endpoints.map(|(id, (host, port))| (BrokerId(id), host, port)).collect()
     }
 
@@ -136,23 +136,27 @@ impl Control {
         });
         DescribeClusterResponse::default()
             .with_cluster_id(StrBytes::from_static_str(CLUSTER_ID))
-            .with_controller_id(self.controller().into())
+            .with_controller_id(self.controller_id().into())
             .with_brokers(brokers.collect())
-            .with_cluster_authorized_operations(UNKNOWN_OPERATIONS)
+            .with_cluster_authorized_operations(AUTHORIZED_OPS_OMITTED)
     }
 
     /// Returns the controller id to report to clients. Any broker forwards controller requests, so
     /// this broker reports itself if the controller is unknown or fenced. Otherwise librdkafka
     /// would wait for a minute.
     fn advertised_controller(&self) -> i32 {
-        let controller = self.controller();
-        if self.metadata.with(|image| image.is_alive(controller)) { controller } else { self.me }
+        let controller = self.controller_id();
+        if self.metadata.with_image(|image| image.is_alive(controller)) {
+            controller
+        } else {
+            self.broker_id
+        }
     }
 
     /// Returns the host and port on which clients reach `broker`.
-    pub(crate) fn address_of(&self, broker: i32) -> Option<(StrBytes, i32)> {
+    pub(crate) fn client_address_of(&self, broker: i32) -> Option<(StrBytes, i32)> {
         let member = u64::try_from(broker).ok().and_then(|id| self.members.get(id))?;
-        Some(host_and_port(&member.client_addr.0))
+        Some(split_host_port(&member.client_addr.0))
     }
 
     /// Returns the metadata of one topic, requested by name or id. Creates the topic first if it is
@@ -168,9 +172,9 @@ impl Control {
                 .with_error_code(error.code())
                 .with_name(requested.name.clone())
                 .with_topic_id(requested.topic_id)
-                .with_topic_authorized_operations(UNKNOWN_OPERATIONS)
+                .with_topic_authorized_operations(AUTHORIZED_OPS_OMITTED)
         };
-        let image = self.metadata.full_image();
+        let image = self.metadata.unfiltered_image();
         let Some(name) = requested.name.as_deref() else {
             let name = image.topic_name(requested.topic_id.as_u128() as u64);
             let existing = name.and_then(|name| image.topics.get_key_value(name));
@@ -197,7 +201,7 @@ impl Control {
                 return error_response(ResponseError::UnknownTopicOrPartition)
                     .with_error_code(code);
             }
-            let find_topic = |image: &Image| {
+            let find_topic = |image: &MetadataImage| {
                 image
                     .topics
                     .get_key_value(&**name)
@@ -205,14 +209,14 @@ impl Control {
             };
             self.metadata.wait_for(find_topic).await
         };
-        let response = self.host.clock().within(remaining, created).await;
+        let response = self.host.clock().timeout(remaining, created).await;
         response.unwrap_or_else(|| error_response(ResponseError::LeaderNotAvailable))
     }
 
     /// Waits until some broker is unfenced and so can lead a partition. After startup, brokers
     /// receive requests before they are registered.
     async fn wait_for_live_broker(&self) {
-        let any_alive = |image: &Image| image.brokers.values().any(|broker| !broker.fenced);
+        let any_alive = |image: &MetadataImage| image.brokers.values().any(|broker| !broker.fenced);
         self.metadata.wait_for(|image| any_alive(image).then_some(())).await;
     }
 
@@ -245,15 +249,15 @@ impl Control {
     /// controller.
     pub(crate) async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let Some(deadline) = self.forward_deadline(request.timeout_ms) else {
-            return self.serve_create(request).await;
+            return self.serve_create_topics(request).await;
         };
         let remaining = deadline.since(self.host.now());
-        let _ = self.host.clock().within(remaining, self.wait_for_live_broker()).await;
+        let _ = self.host.clock().timeout(remaining, self.wait_for_live_broker()).await;
         let forwarded = ControllerRequest::CreateTopics(request.clone().with_timeout_ms(0));
         let Some((ControllerResponse::CreateTopics(response), _)) =
-            self.forward(forwarded, deadline).await
+            self.forward_to_controller(forwarded, deadline).await
         else {
-            return reject_all(request, ResponseError::RequestTimedOut);
+            return reject_create_topics(request, ResponseError::RequestTimedOut);
         };
         if !request.validate_only {
             // Wait for the new topics, so that the next request to this broker sees them.
@@ -268,30 +272,33 @@ impl Control {
     }
 
     /// Creates topics, if this broker is the controller.
-    pub(super) async fn serve_create(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    pub(super) async fn serve_create_topics(
+        &self,
+        request: CreateTopicsRequest,
+    ) -> CreateTopicsResponse {
         if !self.is_controller() {
-            return reject_all(request, ResponseError::NotController);
+            return reject_create_topics(request, ResponseError::NotController);
         }
         let mut out = CreateTopicsResponse::default();
         for topic in request.topics {
-            let response = self.serve_create_one(topic, request.validate_only).await;
+            let response = self.serve_create_topic(topic, request.validate_only).await;
             out.topics.push(response);
         }
         out
     }
 
     /// Parses the setting overrides requested for a new topic.
-    fn parse_overrides(&self, requested: &CreatableTopic) -> Result<Settings, String> {
-        let mut settings = Settings::default();
+    fn parse_topic_overrides(&self, requested: &CreatableTopic) -> Result<TopicOverrides, String> {
+        let mut settings = TopicOverrides::default();
         for config in &requested.configs {
             let op = config.value.as_deref().map_or(ConfigOp::Reset, ConfigOp::Set);
-            let change = settings::parse_change(&config.name, op, &self.config)?;
+            let change = settings::parse_setting_change(&config.name, op, &self.config)?;
             settings.apply(change.as_slice());
         }
         Ok(settings)
     }
 
-    async fn serve_create_one(
+    async fn serve_create_topic(
         &self,
         requested: CreatableTopic,
         validate_only: bool,
@@ -311,15 +318,17 @@ impl Control {
             n => u8::try_from(n).unwrap_or(0),
         };
         let name: Arc<str> = (&**requested.name).into();
-        let hosts: u8 = hosts as u8;
-        let check = |image: &Image| image.check_create(&name, hosts, (partitions, replication));
-        if let Err(error) = self.metadata.with(check) {
+        let host_count: u8 = hosts as u8;
+        let check = |image: &MetadataImage| {
+            image.check_create_topic(&name, host_count, (partitions, replication))
+        };
+        if let Err(error) = self.metadata.with_image(check) {
             return reject(error.code());
         }
         if !requested.assignments.is_empty() {
             return reject(ResponseError::InvalidReplicaAssignment.code());
         }
-        let settings = match self.parse_overrides(&requested) {
+        let settings = match self.parse_topic_overrides(&requested) {
             Ok(settings) => settings,
             Err(why) => {
                 let why = Some(StrBytes::from_string(why));
@@ -333,17 +342,26 @@ impl Control {
             return out;
         }
         let command = match settings.is_empty() && partitions <= MAX_V1_PARTITIONS {
-            true => Command::Create { hosts, partitions, replication, name },
-            false => Command::CreateWith { hosts, partitions, replication, settings, name },
+            true => MetadataCommand::CreateTopic { host_count, partitions, replication, name },
+            false => MetadataCommand::CreateTopicV2 {
+                host_count,
+                partitions,
+                replication,
+                settings,
+                name,
+            },
         };
         match self.propose(&command).await {
-            CommandResult::Created { topic } => out.with_topic_id(topic_id(topic)),
-            other => reject(error_code(&other)),
+            CommandResult::TopicCreated { topic_id: topic } => out.with_topic_id(topic_uuid(topic)),
+            other => reject(rejection_code(&other)),
         }
     }
 }
 
-fn reject_all(request: CreateTopicsRequest, error: ResponseError) -> CreateTopicsResponse {
+fn reject_create_topics(
+    request: CreateTopicsRequest,
+    error: ResponseError,
+) -> CreateTopicsResponse {
     let rejected = request.topics.into_iter().map(|topic| {
         let why = StrBytes::from_string(create_error_message(error.code(), &topic, 0));
         CreatableTopicResult::default()
@@ -366,7 +384,7 @@ fn create_error_message(code: i16, requested: &CreatableTopic, brokers: u64) -> 
         }
         Some(ResponseError::TopicAlreadyExists) => format!("there is a topic `{name}` already"),
         Some(ResponseError::InvalidPartitions) => format!(
-            "a topic must have 1 to {MAX_TOPIC_PARTITIONS} partitions, with at most {MAX_PARTITIONS} \
+            "a topic must have 1 to {MAX_TOPIC_PARTITIONS} partitions, with at most {MAX_CLUSTER_PARTITIONS} \
              across all topics"
         ),
         Some(ResponseError::InvalidReplicationFactor) if replication_factor > 0 => {
@@ -392,7 +410,7 @@ fn create_error_message(code: i16, requested: &CreatableTopic, brokers: u64) -> 
 }
 
 /// Builds a topic's entry in a Metadata response.
-fn describe_topic(image: &Image, name: &str, topic: &Topic) -> MetadataResponseTopic {
+fn describe_topic(image: &MetadataImage, name: &str, topic: &TopicImage) -> MetadataResponseTopic {
     let partition = |(index, state): (usize, &Arc<PartitionState>)| {
         let error = if state.leader < 0 { ResponseError::LeaderNotAvailable.code() } else { 0 };
         let offline = state.replicas.iter().copied().filter(|replica| !image.is_alive(*replica));
@@ -401,13 +419,13 @@ fn describe_topic(image: &Image, name: &str, topic: &Topic) -> MetadataResponseT
             .with_partition_index(index as i32)
             .with_leader_id(state.leader.into())
             .with_leader_epoch(state.leader_epoch)
-            .with_replica_nodes(brokers(&state.replicas))
-            .with_isr_nodes(brokers(&state.isr))
+            .with_replica_nodes(to_broker_ids(&state.replicas))
+            .with_isr_nodes(to_broker_ids(&state.isr))
             .with_offline_replicas(offline.map(BrokerId).collect())
     };
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(name)))
-        .with_topic_id(topic_id(topic.id))
+        .with_topic_id(topic_uuid(topic.id))
         .with_partitions(topic.partitions.iter().enumerate().map(partition).collect())
-        .with_topic_authorized_operations(UNKNOWN_OPERATIONS)
+        .with_topic_authorized_operations(AUTHORIZED_OPS_OMITTED)
 }

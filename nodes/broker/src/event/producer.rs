@@ -12,7 +12,7 @@ host::events! {
             count: u64,
         } => Fine, "submits {count} records";
         /// Submitted records are dropped unsent, because a shrunk plan omits their batch.
-        Omitted = "records_omitted" {
+        DroppedByShrinking = "records_omitted" {
             /// The number of records.
             count: u64,
         } => Fine, "the plan omits {count} records";

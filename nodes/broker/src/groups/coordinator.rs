@@ -12,60 +12,64 @@ use host::Mono;
 use kafka_protocol::ResponseError;
 use tokio::sync::oneshot;
 
-use super::entry::Entry;
-use super::group::{Effects, Group, GroupResponse};
+use super::entry::GroupLogEntry;
+use super::group::{ConsumerGroup, GroupEffects, GroupResponse};
 use super::store::StoredGroup;
-use crate::coding::Label;
-use crate::rules::Plants;
+use crate::coding::PrefixedString;
+use crate::rules::InjectedBugs;
 
 /// How often a coordinator checks that it is still the leader.
 pub(super) const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The response channels of pending requests, by ticket.
 #[derive(Default)]
-pub(super) struct Waiters {
-    next: u64,
+pub(super) struct GroupWaiters {
+    ticket_counter: u64,
     senders: BTreeMap<u64, oneshot::Sender<GroupResponse>>,
 }
 
-impl Waiters {
+impl GroupWaiters {
     /// Registers a pending request and returns its ticket.
     pub(super) fn register(&mut self, sender: oneshot::Sender<GroupResponse>) -> u64 {
-        self.next += 1;
-        self.senders.insert(self.next, sender);
-        self.next
+        self.ticket_counter += 1;
+        self.senders.insert(self.ticket_counter, sender);
+        self.ticket_counter
     }
 
     /// Sends the responses in `effects` and returns the log entry, which the caller must append.
-    pub(super) fn send_responses(&mut self, effects: Effects) -> Option<Entry> {
+    pub(super) fn send_responses(&mut self, effects: GroupEffects) -> Option<GroupLogEntry> {
         for (ticket, response) in effects.responses {
             if let Some(sender) = self.senders.remove(&ticket) {
                 let _ = sender.send(response);
             }
         }
-        effects.log
+        effects.entry_to_append
     }
 }
 
 /// The in-memory state of the group coordinator.
 #[derive(Default)]
-pub(super) struct Coordinator {
+pub(super) struct GroupCoordinatorState {
     active: bool,
     /// Whether the timer task is running.
     timer_task_running: bool,
-    initial_delay: Duration,
-    bugs: Plants,
-    groups: BTreeMap<Label, Group>,
-    waiters: Waiters,
+    initial_rebalance_delay: Duration,
+    bugs: InjectedBugs,
+    groups: BTreeMap<PrefixedString, ConsumerGroup>,
+    waiters: GroupWaiters,
     /// The number of member ids generated since boot.
     member_id_counter: u64,
 }
 
-impl Coordinator {
+impl GroupCoordinatorState {
     /// Creates an inactive coordinator. `initial_delay` is how long the first members of a group
     /// wait for others to join.
-    pub(super) fn new(initial_delay: Duration, bugs: Plants) -> Coordinator {
-        Coordinator { initial_delay, bugs, ..Coordinator::default() }
+    pub(super) fn new(initial_delay: Duration, bugs: InjectedBugs) -> GroupCoordinatorState {
+        GroupCoordinatorState {
+            initial_rebalance_delay: initial_delay,
+            bugs,
+            ..GroupCoordinatorState::default()
+        }
     }
 
     /// Whether this broker is acting as the coordinator. The value may be stale.
@@ -74,11 +78,11 @@ impl Coordinator {
     }
 
     /// Becomes the coordinator and loads the `stored` groups, giving each member a full session.
-    pub(super) fn activate(&mut self, now: Mono, stored: Vec<(Label, StoredGroup)>) {
+    pub(super) fn activate(&mut self, now: Mono, stored: Vec<(PrefixedString, StoredGroup)>) {
         if !std::mem::replace(&mut self.active, true) {
-            let settings = (self.initial_delay, self.bugs);
+            let settings = (self.initial_rebalance_delay, self.bugs);
             for (name, stored) in stored {
-                let group = Group::new(&name, Some(&stored), now, settings);
+                let group = ConsumerGroup::new(&name, Some(&stored), now, settings);
                 self.groups.insert(name, group);
             }
         }
@@ -107,14 +111,15 @@ impl Coordinator {
     /// Returns the entry to append to the log, if any, and the result of `f`.
     pub(super) fn with_group<T>(
         &mut self,
-        name: &Label,
+        name: &PrefixedString,
         now: Mono,
         stored: impl FnOnce() -> Option<StoredGroup>,
-        f: impl FnOnce(&mut Waiters, &mut Group) -> (Effects, T),
-    ) -> (Option<Entry>, T) {
-        let settings = (self.initial_delay, self.bugs);
+        f: impl FnOnce(&mut GroupWaiters, &mut ConsumerGroup) -> (GroupEffects, T),
+    ) -> (Option<GroupLogEntry>, T) {
+        let settings = (self.initial_rebalance_delay, self.bugs);
         let group = self.groups.entry(name.clone());
-        let group = group.or_insert_with(|| Group::new(name, stored().as_ref(), now, settings));
+        let group =
+            group.or_insert_with(|| ConsumerGroup::new(name, stored().as_ref(), now, settings));
         let (effects, result) = f(&mut self.waiters, group);
         let idle = group.is_empty();
         let log = self.waiters.send_responses(effects);
@@ -125,7 +130,7 @@ impl Coordinator {
     }
 
     /// Cancels the pending request `ticket`, whose client is no longer waiting.
-    pub(super) fn cancel_waiter(&mut self, now: Mono, group: &Label, ticket: u64) {
+    pub(super) fn cancel_waiter(&mut self, now: Mono, group: &PrefixedString, ticket: u64) {
         self.waiters.senders.remove(&ticket);
         if let Some(group) = self.groups.get_mut(group) {
             group.cancel_waiter(now, ticket);
@@ -134,14 +139,14 @@ impl Coordinator {
 
     /// Discards a group whose in-memory state no longer matches the log, and fails its pending
     /// requests. The group is reloaded on the next request.
-    pub(super) fn evict(&mut self, group: &Label, why: ResponseError) {
+    pub(super) fn evict_group(&mut self, group: &PrefixedString, why: ResponseError) {
         // `NOT_COORDINATOR` makes clients retry, and the retry sees the reloaded state.
         let why = if why == ResponseError::GroupMaxSizeReached {
             why
         } else {
             ResponseError::NotCoordinator
         };
-        for ticket in self.groups.remove(group).iter().flat_map(Group::tickets) {
+        for ticket in self.groups.remove(group).iter().flat_map(ConsumerGroup::pending_tickets) {
             if let Some(sender) = self.waiters.senders.remove(&ticket) {
                 let _ = sender.send(GroupResponse::Rejected(why));
             }
@@ -155,7 +160,7 @@ impl Coordinator {
         &mut self,
         now: Mono,
         stall: Duration,
-    ) -> Option<(Vec<Label>, Mono)> {
+    ) -> Option<(Vec<PrefixedString>, Mono)> {
         if self.groups.is_empty() {
             self.timer_task_running = false;
             return None;

@@ -22,19 +22,21 @@ use bytes::Bytes;
 use host::Mono;
 use kafka_protocol::ResponseError;
 
-use super::entry::{Entry, GenerationMetadata, MemberMetadata};
+use super::entry::{GenerationMetadata, GroupLogEntry, MemberMetadata};
 use super::store::StoredGroup;
-use crate::coding::{Label, List};
-use crate::rules::Plants;
-use member::Member;
-pub(crate) use response::{Effects, GroupMemberIdentity, GroupResponse, JoinResult, Ticket};
+use crate::coding::{CountedList, PrefixedString};
+use crate::rules::InjectedBugs;
+use member::GroupMember;
+pub(crate) use response::{
+    GroupEffects, GroupMemberIdentity, GroupResponse, JoinGroupResult, RequestTicket,
+};
 
 /// The maximum total size of a generation's assignments, which must fit in one log entry.
 const MAX_ASSIGNMENT_BYTES: usize = 16 << 20;
 
 /// A group's phase in the rebalance cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum RebalancePhase {
     /// The group has no members.
     Empty,
     /// Members can join until `deadline`. In a previously empty group, the first members wait for
@@ -43,43 +45,43 @@ enum Phase {
     /// The new generation is being appended to the log.
     LoggingGeneration,
     /// The leader must send the assignments before `deadline`.
-    Assigning { deadline: Mono },
+    AwaitingAssignments { deadline: Mono },
     /// The assignments are being appended to the log.
     LoggingAssignments { deadline: Mono },
     /// The rebalance is complete. Members that have not sent SyncGroup must do so before
-    /// `deadline`.
-    Stable { deadline: Option<Mono> },
+    /// `sync_deadline`.
+    Stable { sync_deadline: Option<Mono> },
 }
 
 /// The coordinator's in-memory state of one consumer group.
 #[derive(Debug)]
-pub(crate) struct Group {
-    name: Label,
-    protocol_type: Label,
+pub(crate) struct ConsumerGroup {
+    name: PrefixedString,
+    protocol_type: PrefixedString,
     generation: i32,
-    protocol: Label,
-    leader: Label,
-    members: BTreeMap<Label, Member>,
+    protocol: PrefixedString,
+    leader: PrefixedString,
+    members: BTreeMap<PrefixedString, GroupMember>,
     /// Member ids that were issued but not yet used to join, with their expiry times.
-    pending: BTreeMap<Label, Mono>,
-    phase: Phase,
+    pending_member_ids: BTreeMap<PrefixedString, Mono>,
+    phase: RebalancePhase,
     /// Whether the membership changed while a generation was being logged, so that another
     /// rebalance is needed.
     needs_rebalance: bool,
     /// How long the first members of an empty group wait for others to join.
-    initial_delay: Duration,
-    bugs: Plants,
+    initial_rebalance_delay: Duration,
+    bugs: InjectedBugs,
 }
 
-impl Group {
+impl ConsumerGroup {
     /// Creates a group from its stored state, giving each member a full session. `initial_delay` is
     /// how long the first members of an empty group wait for others to join.
     pub(crate) fn new(
-        name: &Label,
+        name: &PrefixedString,
         stored: Option<&StoredGroup>,
         now: Mono,
-        (initial_delay, bugs): (Duration, Plants),
-    ) -> Group {
+        (initial_delay, bugs): (Duration, InjectedBugs),
+    ) -> ConsumerGroup {
         let GenerationMetadata {
             generation,
             protocol_type,
@@ -87,29 +89,29 @@ impl Group {
             leader,
             members: stored_members,
         } = stored.map(|stored| stored.metadata.clone()).unwrap_or_default();
-        let assigned = stored.is_some_and(|stored| stored.assigned);
+        let assigned = stored.is_some_and(|stored| stored.has_assignments);
         let stored_members = stored_members.0.into_iter();
         let members = stored_members
-            .map(|metadata| (metadata.id.clone(), Member::new(metadata, now)))
+            .map(|metadata| (metadata.id.clone(), GroupMember::new(metadata, now)))
             .collect();
-        let mut group = Group {
+        let mut group = ConsumerGroup {
             name: name.clone(),
             protocol_type,
             generation,
             protocol,
             leader,
             members,
-            pending: BTreeMap::new(),
-            phase: Phase::Empty,
+            pending_member_ids: BTreeMap::new(),
+            phase: RebalancePhase::Empty,
             needs_rebalance: false,
-            initial_delay,
+            initial_rebalance_delay: initial_delay,
             bugs,
         };
         if !group.members.is_empty() {
             let deadline = now + group.rebalance_timeout();
             group.phase = match assigned {
-                true => Phase::Stable { deadline: None },
-                false => Phase::Assigning { deadline },
+                true => RebalancePhase::Stable { sync_deadline: None },
+                false => RebalancePhase::AwaitingAssignments { deadline },
             };
         }
         group
@@ -117,22 +119,27 @@ impl Group {
 
     /// Whether the group has no members and no pending member ids.
     pub(crate) fn is_empty(&self) -> bool {
-        self.phase == Phase::Empty && self.pending.is_empty()
+        self.phase == RebalancePhase::Empty && self.pending_member_ids.is_empty()
     }
 
     /// Kafka's name for the group's current state.
-    pub(crate) fn state(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         match self.phase {
-            Phase::Empty => "Empty",
-            Phase::Joining { .. } | Phase::LoggingGeneration => "PreparingRebalance",
-            Phase::Assigning { .. } | Phase::LoggingAssignments { .. } => "CompletingRebalance",
-            Phase::Stable { .. } => "Stable",
+            RebalancePhase::Empty => "Empty",
+            RebalancePhase::Joining { .. } | RebalancePhase::LoggingGeneration => {
+                "PreparingRebalance"
+            }
+            RebalancePhase::AwaitingAssignments { .. }
+            | RebalancePhase::LoggingAssignments { .. } => "CompletingRebalance",
+            RebalancePhase::Stable { .. } => "Stable",
         }
     }
 
     /// Returns the protocol type, the selected protocol, and each member with its metadata for that
     /// protocol.
-    pub(crate) fn describe(&self) -> (&Label, &Label, Vec<(&MemberMetadata, Bytes)>) {
+    pub(crate) fn describe(
+        &self,
+    ) -> (&PrefixedString, &PrefixedString, Vec<(&MemberMetadata, Bytes)>) {
         let members =
             self.members.values().map(|m| (&m.metadata, m.protocol_metadata(&self.protocol)));
         (&self.protocol_type, &self.protocol, members.collect())
@@ -146,26 +153,29 @@ impl Group {
     }
 
     /// Looks up the member that sent a request, after checking its instance id.
-    fn member(&mut self, identity: &GroupMemberIdentity) -> Result<&mut Member, ResponseError> {
+    fn checked_member_mut(
+        &mut self,
+        identity: &GroupMemberIdentity,
+    ) -> Result<&mut GroupMember, ResponseError> {
         self.check_instance_id(identity)?;
-        self.members.get_mut(&identity.id).ok_or(ResponseError::UnknownMemberId)
+        self.members.get_mut(&identity.member_id).ok_or(ResponseError::UnknownMemberId)
     }
 
     /// Checks that a static member's id is the one most recently issued for its instance id.
     fn check_instance_id(
         &self,
-        GroupMemberIdentity { id, instance_id }: &GroupMemberIdentity,
+        GroupMemberIdentity { member_id, instance_id }: &GroupMemberIdentity,
     ) -> Result<(), ResponseError> {
         let Some(instance_id) = instance_id else { return Ok(()) };
         match self.static_member_id(instance_id) {
-            Some(current_id) if current_id == id => Ok(()),
+            Some(current_id) if current_id == member_id => Ok(()),
             Some(_) => Err(ResponseError::FencedInstanceId),
             None => Err(ResponseError::UnknownMemberId),
         }
     }
 
     /// Returns the member id of the static member with the given instance id.
-    fn static_member_id(&self, instance_id: &Label) -> Option<&Label> {
+    fn static_member_id(&self, instance_id: &PrefixedString) -> Option<&PrefixedString> {
         let found =
             self.members.values().find(|m| m.metadata.instance_id.as_ref() == Some(instance_id));
         found.map(|member| &member.metadata.id)
@@ -173,19 +183,23 @@ impl Group {
 
     /// Whether a joining member has the group's protocol type and supports a protocol that all
     /// other members support.
-    fn is_compatible(&self, protocol_type: &Label, metadata: &MemberMetadata) -> bool {
+    fn is_protocol_compatible(
+        &self,
+        protocol_type: &PrefixedString,
+        metadata: &MemberMetadata,
+    ) -> bool {
         let others = || self.members.values().filter(|member| member.metadata.id != metadata.id);
-        let supports = |member: &Member, name: &Label| {
+        let supports = |member: &GroupMember, name: &PrefixedString| {
             member.metadata.protocols.0.iter().any(|(supported, _)| supported == name)
         };
-        let shared = |name: &Label| others().all(|member| supports(member, name));
+        let shared = |name: &PrefixedString| others().all(|member| supports(member, name));
         !protocol_type.is_empty()
             && (others().next().is_none() || self.protocol_type == *protocol_type)
             && metadata.protocols.0.iter().any(|(name, _)| shared(name))
     }
 
     /// Builds the JoinGroup response for a member of the current generation.
-    fn join_response(&self, id: &Label) -> GroupResponse {
+    fn join_response(&self, id: &PrefixedString) -> GroupResponse {
         let all = || {
             let members = self.members.values();
             let entries = members.map(|m| {
@@ -197,7 +211,7 @@ impl Group {
             });
             entries.collect()
         };
-        GroupResponse::Joined(JoinResult {
+        GroupResponse::Joined(JoinGroupResult {
             generation: self.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
@@ -207,11 +221,12 @@ impl Group {
     }
 
     /// Returns the protocol that most members prefer, among those that all members support.
-    fn select_protocol(&self) -> Label {
-        let mut votes: BTreeMap<&Label, usize> = BTreeMap::new();
-        let supported = |name: &Label| {
-            let supports =
-                |m: &Member| m.metadata.protocols.0.iter().any(|(supported, _)| supported == name);
+    fn select_protocol(&self) -> PrefixedString {
+        let mut votes: BTreeMap<&PrefixedString, usize> = BTreeMap::new();
+        let supported = |name: &PrefixedString| {
+            let supports = |m: &GroupMember| {
+                m.metadata.protocols.0.iter().any(|(supported, _)| supported == name)
+            };
             self.members.values().all(supports)
         };
         for member in self.members.values() {
@@ -229,24 +244,24 @@ impl Group {
     }
 
     /// Starts a rebalance, which requires all members to rejoin.
-    fn prepare_rebalance(&mut self, now: Mono, effects: &mut Effects) {
+    fn prepare_rebalance(&mut self, now: Mono, effects: &mut GroupEffects) {
         let deadline = now + self.rebalance_timeout();
         self.phase = match self.phase {
-            Phase::Joining { .. } => return,
-            Phase::LoggingGeneration => {
+            RebalancePhase::Joining { .. } => return,
+            RebalancePhase::LoggingGeneration => {
                 self.needs_rebalance = true;
                 return;
             }
-            Phase::Empty => {
-                let initial_delay_end = (!self.initial_delay.is_zero())
-                    .then(|| (now + self.initial_delay).min(deadline));
-                Phase::Joining { deadline, initial_delay_end }
+            RebalancePhase::Empty => {
+                let initial_delay_end = (!self.initial_rebalance_delay.is_zero())
+                    .then(|| (now + self.initial_rebalance_delay).min(deadline));
+                RebalancePhase::Joining { deadline, initial_delay_end }
             }
-            _ => Phase::Joining { deadline, initial_delay_end: None },
+            _ => RebalancePhase::Joining { deadline, initial_delay_end: None },
         };
         for member in self.members.values_mut() {
             for ticket in
-                [member.sync_waiter.take(), member.log_waiter.take()].into_iter().flatten()
+                [member.sync_waiter.take(), member.join_log_waiter.take()].into_iter().flatten()
             {
                 member.renew_session(now);
                 effects.respond(
@@ -258,10 +273,10 @@ impl Group {
     }
 
     /// Starts the next generation if all members have joined or the deadline has passed.
-    fn try_complete_join(&mut self, now: Mono, effects: &mut Effects) {
-        let Phase::Joining { deadline, initial_delay_end } = self.phase else { return };
-        let all_joined =
-            self.pending.is_empty() && self.members.values().all(|m| m.join_waiter.is_some());
+    fn try_complete_join(&mut self, now: Mono, effects: &mut GroupEffects) {
+        let RebalancePhase::Joining { deadline, initial_delay_end } = self.phase else { return };
+        let all_joined = self.pending_member_ids.is_empty()
+            && self.members.values().all(|m| m.join_waiter.is_some());
         let may_wait = now < deadline || self.bugs.silence_ignored;
         if may_wait
             && !(all_joined
@@ -271,14 +286,14 @@ impl Group {
         }
         // A static member that has not rejoined stays until its session expires.
         self.members.retain(|_, m| m.join_waiter.is_some() || m.metadata.instance_id.is_some());
-        let has_joined = |m: &Member| m.join_waiter.is_some();
+        let has_joined = |m: &GroupMember| m.join_waiter.is_some();
         if !self.members.get(&self.leader).is_some_and(has_joined) {
             match self.members.values().find(|m| has_joined(m)) {
                 Some(first) => self.leader = first.metadata.id.clone(),
-                None if self.members.is_empty() => self.leader = Label::default(),
+                None if self.members.is_empty() => self.leader = PrefixedString::default(),
                 // No member has rejoined, so none can compute the assignments.
                 None => {
-                    self.phase = Phase::Joining {
+                    self.phase = RebalancePhase::Joining {
                         deadline: now + self.rebalance_timeout(),
                         initial_delay_end: None,
                     };
@@ -289,31 +304,36 @@ impl Group {
         self.protocol = self.select_protocol();
         self.generation += 1;
         for member in self.members.values_mut() {
-            (member.log_waiter, member.synced) = (member.join_waiter.take(), false);
+            (member.join_log_waiter, member.has_sent_sync) = (member.join_waiter.take(), false);
             member.metadata.assignment = Bytes::new();
         }
-        self.phase = Phase::LoggingGeneration;
-        let roster = GenerationMetadata {
+        self.phase = RebalancePhase::LoggingGeneration;
+        let metadata = GenerationMetadata {
             generation: self.generation,
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
-            members: List(self.members.values().map(|m| m.metadata.clone()).collect()),
+            members: CountedList(self.members.values().map(|m| m.metadata.clone()).collect()),
         };
-        effects.log = Some(Entry::Generation { group: self.name.clone(), roster });
+        effects.entry_to_append =
+            Some(GroupLogEntry::StartGeneration { group: self.name.clone(), metadata });
     }
 
     /// Advances the group after `entry` has been committed to the log.
-    pub(crate) fn on_logged(&mut self, now: Mono, entry: &Entry) -> Effects {
-        let mut effects = Effects::default();
+    pub(crate) fn on_entry_committed(&mut self, now: Mono, entry: &GroupLogEntry) -> GroupEffects {
+        let mut effects = GroupEffects::default();
         match entry {
-            Entry::Generation { .. } if self.phase == Phase::LoggingGeneration => {
-                self.announce_generation(now, &mut effects)
+            GroupLogEntry::StartGeneration { .. }
+                if self.phase == RebalancePhase::LoggingGeneration =>
+            {
+                self.send_join_responses(now, &mut effects)
             }
-            Entry::Assignments { generation, parts: assignments, .. }
+            GroupLogEntry::StoreAssignments { generation, assignments, .. }
                 if *generation == self.generation =>
             {
-                let Phase::LoggingAssignments { deadline } = self.phase else { return effects };
+                let RebalancePhase::LoggingAssignments { deadline } = self.phase else {
+                    return effects;
+                };
                 let assignments: BTreeMap<_, _> = assignments.0.iter().cloned().collect();
                 for (id, member) in &mut self.members {
                     let owner = if self.bugs.part_of_leader { &self.leader } else { id };
@@ -326,18 +346,19 @@ impl Group {
                     effects
                         .respond(member.sync_waiter.take(), GroupResponse::Assignment(assignment));
                 }
-                let all_synced = self.members.values().all(|member| member.synced);
-                self.phase = Phase::Stable { deadline: (!all_synced).then_some(deadline) };
+                let all_synced = self.members.values().all(|member| member.has_sent_sync);
+                self.phase =
+                    RebalancePhase::Stable { sync_deadline: (!all_synced).then_some(deadline) };
             }
-            Entry::ReplaceMember { from, seat: metadata, .. } => {
+            GroupLogEntry::ReplaceMember { old_member_id, new_member: metadata, .. } => {
                 let member = self.members.get_mut(&metadata.id);
-                let ticket = member.and_then(|member| member.log_waiter.take());
+                let ticket = member.and_then(|member| member.join_log_waiter.take());
                 if let GroupResponse::Joined(joined) = self.join_response(&metadata.id) {
                     // The rejoined member must not act as leader, because a stable group accepts no
                     // new assignments.
                     let is_leader = joined.leader == metadata.id;
-                    let leader = if is_leader { from.clone() } else { joined.leader };
-                    let joined = JoinResult { leader, members: Vec::new(), ..joined };
+                    let leader = if is_leader { old_member_id.clone() } else { joined.leader };
+                    let joined = JoinGroupResult { leader, members: Vec::new(), ..joined };
                     effects.respond(ticket, GroupResponse::Joined(joined));
                 }
             }
@@ -347,12 +368,12 @@ impl Group {
     }
 
     /// Responds to the pending JoinGroup requests once the generation is in the log.
-    fn announce_generation(&mut self, now: Mono, effects: &mut Effects) {
-        let ids: Vec<Label> = self.members.keys().cloned().collect();
+    fn send_join_responses(&mut self, now: Mono, effects: &mut GroupEffects) {
+        let ids: Vec<PrefixedString> = self.members.keys().cloned().collect();
         for id in ids {
             let joined = self.join_response(&id);
             let Some(member) = self.members.get_mut(&id) else { continue };
-            if let Some(ticket) = member.log_waiter.take() {
+            if let Some(ticket) = member.join_log_waiter.take() {
                 member.renew_session(now);
                 effects.respond(Some(ticket), joined);
             }
@@ -360,8 +381,8 @@ impl Group {
         let deadline = now + self.rebalance_timeout();
         // A member that disconnected in the meantime stays until its session expires.
         self.phase = match self.members.is_empty() {
-            true => Phase::Empty,
-            false => Phase::Assigning { deadline },
+            true => RebalancePhase::Empty,
+            false => RebalancePhase::AwaitingAssignments { deadline },
         };
         if std::mem::take(&mut self.needs_rebalance) && !self.members.is_empty() {
             self.prepare_rebalance(now, effects);
@@ -371,42 +392,43 @@ impl Group {
 
     /// Handles SyncGroup. A member requests its assignment, and the leader also supplies the
     /// assignments of all members.
-    pub(crate) fn sync(
+    pub(crate) fn handle_sync(
         &mut self,
         now: Mono,
-        ticket: Ticket,
+        ticket: RequestTicket,
         (identity, generation): (&GroupMemberIdentity, i32),
-        assignments: Vec<(Label, Bytes)>,
-    ) -> Effects {
+        assignments: Vec<(PrefixedString, Bytes)>,
+    ) -> GroupEffects {
         let current_generation = self.generation;
         let phase = self.phase;
-        let is_leader = self.leader == identity.id;
-        let member = match self.member(identity) {
+        let is_leader = self.leader == identity.member_id;
+        let member = match self.checked_member_mut(identity) {
             Ok(_) if generation != current_generation => Err(ResponseError::IllegalGeneration),
             found => found,
         };
         let member = match member {
             Ok(member) => member,
-            Err(why) => return Effects::single_response(ticket, GroupResponse::Rejected(why)),
+            Err(why) => return GroupEffects::single_response(ticket, GroupResponse::Rejected(why)),
         };
         member.renew_session(now);
-        let mut effects = Effects::default();
+        let mut effects = GroupEffects::default();
         match phase {
-            Phase::Empty => effects
+            RebalancePhase::Empty => effects
                 .respond(Some(ticket), GroupResponse::Rejected(ResponseError::UnknownMemberId)),
-            Phase::Joining { .. } | Phase::LoggingGeneration => {
+            RebalancePhase::Joining { .. } | RebalancePhase::LoggingGeneration => {
                 effects.respond(
                     Some(ticket),
                     GroupResponse::Rejected(ResponseError::RebalanceInProgress),
                 );
             }
-            Phase::Stable { .. } => {
-                member.synced = true;
+            RebalancePhase::Stable { .. } => {
+                member.has_sent_sync = true;
                 let assignment = member.metadata.assignment.clone();
                 effects.respond(Some(ticket), GroupResponse::Assignment(assignment));
             }
-            Phase::Assigning { deadline } | Phase::LoggingAssignments { deadline } => {
-                member.synced = true;
+            RebalancePhase::AwaitingAssignments { deadline }
+            | RebalancePhase::LoggingAssignments { deadline } => {
+                member.has_sent_sync = true;
                 let superseded = member.sync_waiter.replace(ticket);
                 effects.respond(
                     superseded,
@@ -420,12 +442,12 @@ impl Group {
                         ticket,
                         GroupResponse::Rejected(ResponseError::UnknownServerError),
                     );
-                } else if is_leader && phase == (Phase::Assigning { deadline }) {
-                    self.phase = Phase::LoggingAssignments { deadline };
+                } else if is_leader && phase == (RebalancePhase::AwaitingAssignments { deadline }) {
+                    self.phase = RebalancePhase::LoggingAssignments { deadline };
                     let group = self.name.clone();
-                    let assignments = List(assignments);
-                    effects.log =
-                        Some(Entry::Assignments { group, generation, parts: assignments });
+                    let assignments = CountedList(assignments);
+                    effects.entry_to_append =
+                        Some(GroupLogEntry::StoreAssignments { group, generation, assignments });
                 }
             }
         }
@@ -433,7 +455,7 @@ impl Group {
     }
 
     /// Handles Heartbeat.
-    pub(crate) fn heartbeat(
+    pub(crate) fn handle_heartbeat(
         &mut self,
         now: Mono,
         identity: &GroupMemberIdentity,
@@ -441,13 +463,13 @@ impl Group {
     ) -> Result<(), ResponseError> {
         let current_generation = self.generation;
         let phase = self.phase;
-        let member = self.member(identity)?;
+        let member = self.checked_member_mut(identity)?;
         if generation != current_generation {
             return Err(ResponseError::IllegalGeneration);
         }
         member.renew_session(now);
         match phase {
-            Phase::Joining { .. } | Phase::LoggingGeneration => {
+            RebalancePhase::Joining { .. } | RebalancePhase::LoggingGeneration => {
                 Err(ResponseError::RebalanceInProgress)
             }
             _ => Ok(()),
@@ -456,13 +478,13 @@ impl Group {
 
     /// Checks against the in-memory state that a member may commit offsets. A non-member may commit
     /// only while the group is empty.
-    pub(crate) fn check_commit(
+    pub(crate) fn check_offset_commit(
         &mut self,
         now: Mono,
         identity: &GroupMemberIdentity,
         generation: i32,
     ) -> Result<(), ResponseError> {
-        if generation < 0 && identity.id.is_empty() {
+        if generation < 0 && identity.member_id.is_empty() {
             return if self.members.is_empty() {
                 Ok(())
             } else {
@@ -470,8 +492,8 @@ impl Group {
             };
         }
         let completing_rebalance =
-            !matches!(self.phase, Phase::Stable { .. } | Phase::Joining { .. });
-        match self.heartbeat(now, identity, generation) {
+            !matches!(self.phase, RebalancePhase::Stable { .. } | RebalancePhase::Joining { .. });
+        match self.handle_heartbeat(now, identity, generation) {
             // Let a member commit its progress before it rejoins.
             Err(ResponseError::RebalanceInProgress) if !completing_rebalance => Ok(()),
             Ok(()) if completing_rebalance => Err(ResponseError::RebalanceInProgress),
@@ -480,21 +502,21 @@ impl Group {
     }
 
     /// Handles LeaveGroup.
-    pub(crate) fn leave(
+    pub(crate) fn handle_leave(
         &mut self,
         now: Mono,
         identity: &GroupMemberIdentity,
-    ) -> Result<Effects, ResponseError> {
-        let mut effects = Effects::default();
+    ) -> Result<GroupEffects, ResponseError> {
+        let mut effects = GroupEffects::default();
         let id = match &identity.instance_id {
-            Some(instance_id) if identity.id.is_empty() => {
+            Some(instance_id) if identity.member_id.is_empty() => {
                 self.static_member_id(instance_id).cloned().ok_or(ResponseError::UnknownMemberId)?
             }
-            _ => identity.id.clone(),
+            _ => identity.member_id.clone(),
         };
-        if self.pending.remove(&id).is_none() {
-            self.member(&GroupMemberIdentity {
-                id: id.clone(),
+        if self.pending_member_ids.remove(&id).is_none() {
+            self.checked_member_mut(&GroupMemberIdentity {
+                member_id: id.clone(),
                 instance_id: identity.instance_id.clone(),
             })?;
             self.drop_member(&id, &mut effects);
@@ -504,22 +526,23 @@ impl Group {
         Ok(effects)
     }
 
-    fn drop_member(&mut self, id: &Label, effects: &mut Effects) {
+    fn drop_member(&mut self, id: &PrefixedString, effects: &mut GroupEffects) {
         let Some(member) = self.members.remove(id) else { return };
-        for ticket in [member.join_waiter, member.log_waiter, member.sync_waiter] {
+        for ticket in [member.join_waiter, member.join_log_waiter, member.sync_waiter] {
             effects.respond(ticket, GroupResponse::Rejected(ResponseError::UnknownMemberId));
         }
     }
 
     /// Cancels the pending request `ticket` after its connection broke. The member gets one session
     /// timeout to come back.
-    pub(crate) fn cancel_waiter(&mut self, now: Mono, ticket: Ticket) {
+    pub(crate) fn cancel_waiter(&mut self, now: Mono, ticket: RequestTicket) {
         for member in self.members.values_mut() {
-            for waiter in [&mut member.join_waiter, &mut member.log_waiter, &mut member.sync_waiter]
+            for waiter in
+                [&mut member.join_waiter, &mut member.join_log_waiter, &mut member.sync_waiter]
             {
                 if *waiter == Some(ticket) {
                     *waiter = None;
-                    member.expires_at =
+                    member.session_expires_at =
                         now + Duration::from_millis(u64::from(member.metadata.session_timeout_ms));
                 }
             }
@@ -527,21 +550,24 @@ impl Group {
     }
 
     /// Handles expired deadlines. Call it when the time returned by `next_deadline` is reached.
-    pub(crate) fn tick(&mut self, now: Mono) -> Effects {
-        let mut effects = Effects::default();
-        self.pending.retain(|_, expires_at| *expires_at > now);
-        let missed_sync = |member: &Member| match self.phase {
-            Phase::Assigning { deadline }
-            | Phase::LoggingAssignments { deadline }
-            | Phase::Stable { deadline: Some(deadline) } => now >= deadline && !member.synced,
+    pub(crate) fn handle_deadlines(&mut self, now: Mono) -> GroupEffects {
+        let mut effects = GroupEffects::default();
+        self.pending_member_ids.retain(|_, expires_at| *expires_at > now);
+        let missed_sync = |member: &GroupMember| match self.phase {
+            RebalancePhase::AwaitingAssignments { deadline }
+            | RebalancePhase::LoggingAssignments { deadline }
+            | RebalancePhase::Stable { sync_deadline: Some(deadline) } => {
+                now >= deadline && !member.has_sent_sync
+            }
             _ => false,
         };
         let never_expire = self.bugs.silence_ignored;
-        let expired = |m: &Member| {
-            (!m.is_waiting() && m.expires_at <= now && !never_expire) || missed_sync(m)
+        let expired = |m: &GroupMember| {
+            (!m.has_pending_request() && m.session_expires_at <= now && !never_expire)
+                || missed_sync(m)
         };
         let expired = self.members.values().filter(|m| expired(m)).map(|m| m.metadata.id.clone());
-        let expired: Vec<Label> = expired.collect();
+        let expired: Vec<PrefixedString> = expired.collect();
         for id in &expired {
             self.drop_member(id, &mut effects);
         }
@@ -549,11 +575,14 @@ impl Group {
             self.prepare_rebalance(now, &mut effects);
         }
         match &mut self.phase {
-            Phase::Stable { deadline } if deadline.is_some_and(|deadline| now >= deadline) => {
+            RebalancePhase::Stable { sync_deadline: deadline }
+                if deadline.is_some_and(|deadline| now >= deadline) =>
+            {
                 *deadline = None
             }
             // The assignments were not logged before the deadline, so waiting members must rejoin.
-            Phase::Assigning { deadline } | Phase::LoggingAssignments { deadline }
+            RebalancePhase::AwaitingAssignments { deadline }
+            | RebalancePhase::LoggingAssignments { deadline }
                 if now >= *deadline =>
             {
                 self.prepare_rebalance(now, &mut effects);
@@ -567,35 +596,41 @@ impl Group {
     /// Returns the group's earliest deadline, or `Mono::NEVER` if it has none.
     pub(crate) fn next_deadline(&self) -> Mono {
         let never_expire = self.bugs.silence_ignored;
-        let members = self.members.values().filter(|member| !member.is_waiting() && !never_expire);
-        let members = members.map(|member| member.expires_at);
+        let members =
+            self.members.values().filter(|member| !member.has_pending_request() && !never_expire);
+        let members = members.map(|member| member.session_expires_at);
         let phase = match self.phase {
-            Phase::Joining { deadline, initial_delay_end } => {
+            RebalancePhase::Joining { deadline, initial_delay_end } => {
                 let all_joined = self.members.values().all(|member| member.join_waiter.is_some());
                 let deadline = if self.bugs.silence_ignored { Mono::NEVER } else { deadline };
                 initial_delay_end
-                    .filter(|_| all_joined && self.pending.is_empty())
+                    .filter(|_| all_joined && self.pending_member_ids.is_empty())
                     .unwrap_or(deadline)
             }
-            Phase::Assigning { deadline } | Phase::LoggingAssignments { deadline } => deadline,
-            Phase::Stable { deadline } => deadline.unwrap_or(Mono::NEVER),
-            Phase::Empty | Phase::LoggingGeneration => Mono::NEVER,
+            RebalancePhase::AwaitingAssignments { deadline }
+            | RebalancePhase::LoggingAssignments { deadline } => deadline,
+            RebalancePhase::Stable { sync_deadline: deadline } => deadline.unwrap_or(Mono::NEVER),
+            RebalancePhase::Empty | RebalancePhase::LoggingGeneration => Mono::NEVER,
         };
-        members.chain(self.pending.values().copied()).chain([phase]).min().unwrap_or(Mono::NEVER)
+        members
+            .chain(self.pending_member_ids.values().copied())
+            .chain([phase])
+            .min()
+            .unwrap_or(Mono::NEVER)
     }
 
     /// Returns the tickets of all pending requests.
-    pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
+    pub(crate) fn pending_tickets(&self) -> impl Iterator<Item = RequestTicket> {
         self.members
             .values()
-            .flat_map(|m| m.join_waiter.into_iter().chain(m.log_waiter).chain(m.sync_waiter))
+            .flat_map(|m| m.join_waiter.into_iter().chain(m.join_log_waiter).chain(m.sync_waiter))
     }
 
     /// Extends every session by `span`, a period in which the coordinator could not receive
     /// heartbeats.
     pub(crate) fn extend_sessions(&mut self, span: Duration) {
         for member in self.members.values_mut() {
-            member.expires_at = member.expires_at + span;
+            member.session_expires_at = member.session_expires_at + span;
         }
     }
 }

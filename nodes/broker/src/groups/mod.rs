@@ -24,24 +24,24 @@ use host::{Host, Mono, Mutex, Thread};
 use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, oneshot};
 
-use crate::coding::{Label, List};
-use crate::control::Control;
+use crate::coding::{CountedList, PrefixedString};
+use crate::control::ControlPlane;
 use crate::event::GroupEvent;
-use coordinator::{Coordinator, LEADERSHIP_CHECK_INTERVAL, Waiters};
-use entry::{Entry, MemberMetadata, OffsetRecord};
-use group::{Effects, Group, GroupMemberIdentity, GroupResponse};
+use coordinator::{GroupCoordinatorState, GroupWaiters, LEADERSHIP_CHECK_INTERVAL};
+use entry::{GroupLogEntry, MemberMetadata, OffsetCommitRecord};
+use group::{ConsumerGroup, GroupEffects, GroupMemberIdentity, GroupResponse};
 use store::StoredGroup;
 
 /// A handle to the consumer groups that this broker coordinates while it is the controller. Clones
 /// share the same state.
 #[derive(Clone)]
-pub(crate) struct Groups(Arc<Inner>);
+pub(crate) struct GroupCoordinator(Arc<GroupCoordinatorShared>);
 
-struct Inner {
+struct GroupCoordinatorShared {
     host: Host,
     thread: Thread,
-    control: Control,
-    coordinator: Mutex<Coordinator>,
+    control: ControlPlane,
+    state: Mutex<GroupCoordinatorState>,
     /// Wakes the timer task when a deadline may have moved earlier.
     timer_wakeup: Notify,
 }
@@ -49,16 +49,16 @@ struct Inner {
 /// A group's state and members, as reported by DescribeGroups.
 pub(crate) struct GroupDescription {
     pub(crate) state: &'static str,
-    pub(crate) protocol_type: Label,
-    pub(crate) protocol: Label,
+    pub(crate) protocol_type: PrefixedString,
+    pub(crate) protocol: PrefixedString,
     /// The members, each with its metadata for the selected protocol.
     pub(crate) members: Vec<(MemberMetadata, Bytes)>,
 }
 
 /// Cancels a pending request when dropped, unless the request got its response.
 struct WaiterGuard<'a> {
-    groups: &'a Groups,
-    group: &'a Label,
+    coordinator: &'a GroupCoordinator,
+    group: &'a PrefixedString,
     ticket: u64,
     responded: bool,
 }
@@ -66,41 +66,51 @@ struct WaiterGuard<'a> {
 impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         if !self.responded {
-            let now = self.groups.0.host.now();
-            self.groups.0.coordinator.lock().cancel_waiter(now, self.group, self.ticket);
-            self.groups.0.timer_wakeup.notify_one();
+            let now = self.coordinator.0.host.now();
+            self.coordinator.0.state.lock().cancel_waiter(now, self.group, self.ticket);
+            self.coordinator.0.timer_wakeup.notify_one();
         }
     }
 }
 
-impl Groups {
+impl GroupCoordinator {
     /// Creates a coordinator with no groups. The first members of an empty group wait
     /// `initial_delay` for others to join.
-    pub(crate) fn new(host: &Host, control: &Control, initial_delay: Duration) -> Groups {
-        let coordinator = Mutex::new(Coordinator::new(initial_delay, control.bugs()));
+    pub(crate) fn new(
+        host: &Host,
+        control: &ControlPlane,
+        initial_delay: Duration,
+    ) -> GroupCoordinator {
+        let state = Mutex::new(GroupCoordinatorState::new(initial_delay, control.bugs()));
         let timer_wakeup = Notify::new();
         let thread = host.thread("control");
         let host = host.clone();
         let control = control.clone();
-        Groups(Arc::new(Inner { host, thread, control, coordinator, timer_wakeup }))
+        GroupCoordinator(Arc::new(GroupCoordinatorShared {
+            host,
+            thread,
+            control,
+            state,
+            timer_wakeup,
+        }))
     }
 
     /// Checks that this broker is the coordinator. On becoming the coordinator, waits for all
     /// earlier decisions and loads the groups from the store.
-    async fn ensure_coordinator(&self) -> Result<(), ResponseError> {
-        let Inner { control, coordinator, .. } = &*self.0;
+    async fn ensure_active(&self) -> Result<(), ResponseError> {
+        let GroupCoordinatorShared { control, state, .. } = &*self.0;
         if !control.is_controller() {
-            coordinator.lock().resign();
+            state.lock().resign();
             return Err(ResponseError::NotCoordinator);
         }
-        if !coordinator.lock().is_active() {
+        if !state.lock().is_active() {
             control.read_barrier().await?;
             let now = self.0.host.now();
             let stored = control.group_store().with(|store| {
-                let groups = store.all().filter(|(_, stored)| !stored.is_empty());
+                let groups = store.iter().filter(|(_, stored)| !stored.is_empty());
                 groups.map(|(name, stored)| (name.clone(), stored.clone())).collect::<Vec<_>>()
             });
-            let mut coordinator = coordinator.lock();
+            let mut coordinator = state.lock();
             coordinator.activate(now, stored);
             if coordinator.claim_timer_task() {
                 drop(self.0.thread.spawn("groups", self.clone().run_timers()));
@@ -110,18 +120,18 @@ impl Groups {
     }
 
     /// Submits a request to a group and waits for the response.
-    async fn submit(
+    async fn submit_and_wait(
         &self,
-        group: &Label,
-        request: impl FnOnce(&mut Group, Mono, u64) -> Effects,
+        group: &PrefixedString,
+        request: impl FnOnce(&mut ConsumerGroup, Mono, u64) -> GroupEffects,
     ) -> Result<GroupResponse, ResponseError> {
-        self.ensure_coordinator().await?;
+        self.ensure_active().await?;
         let (sender, response) = oneshot::channel();
-        let ticket = self.update_group(group, |waiters, live_group, now| {
+        let ticket = self.with_group_and_wake_timer(group, |waiters, live_group, now| {
             let ticket = waiters.register(sender);
             (request(live_group, now, ticket), ticket)
         });
-        let mut guard = WaiterGuard { groups: self, group, ticket, responded: false };
+        let mut guard = WaiterGuard { coordinator: self, group, ticket, responded: false };
         let response =
             response.await.unwrap_or(GroupResponse::Rejected(ResponseError::NotCoordinator));
         guard.responded = true;
@@ -131,14 +141,14 @@ impl Groups {
     /// Calls `f` on a group and carries out the effects that it returns.
     fn with_group<T>(
         &self,
-        group: &Label,
-        f: impl FnOnce(&mut Waiters, &mut Group, Mono) -> (Effects, T),
+        group: &PrefixedString,
+        f: impl FnOnce(&mut GroupWaiters, &mut ConsumerGroup, Mono) -> (GroupEffects, T),
     ) -> T {
-        let Inner { host, thread, control, coordinator, .. } = &*self.0;
+        let GroupCoordinatorShared { host, thread, control, state, .. } = &*self.0;
         let now = host.now();
         let stored = || control.group_store().with(|store| store.get(group).cloned());
         let (log, result, needs_timer_task) = {
-            let mut coordinator = coordinator.lock();
+            let mut coordinator = state.lock();
             let (log, result) =
                 coordinator.with_group(group, now, stored, |waiters, group| f(waiters, group, now));
             (log, result, coordinator.claim_timer_task())
@@ -147,16 +157,16 @@ impl Groups {
             drop(thread.spawn("groups", self.clone().run_timers()));
         }
         if let Some(entry) = log {
-            drop(thread.spawn("group_log", self.clone().persist(group.clone(), entry)));
+            drop(thread.spawn("group_log", self.clone().persist_entry(group.clone(), entry)));
         }
         result
     }
 
     /// Like `with_group`, but also wakes the timer task, because a deadline may have moved earlier.
-    fn update_group<T>(
+    fn with_group_and_wake_timer<T>(
         &self,
-        group: &Label,
-        f: impl FnOnce(&mut Waiters, &mut Group, Mono) -> (Effects, T),
+        group: &PrefixedString,
+        f: impl FnOnce(&mut GroupWaiters, &mut ConsumerGroup, Mono) -> (GroupEffects, T),
     ) -> T {
         let live_group = self.with_group(group, f);
         self.0.timer_wakeup.notify_one();
@@ -164,75 +174,89 @@ impl Groups {
     }
 
     /// Like `with_group`, for operations that produce no effects.
-    fn inspect_group<T>(&self, group: &Label, f: impl FnOnce(&mut Group, Mono) -> T) -> T {
-        self.with_group(group, |_, live_group, now| (Effects::default(), f(live_group, now)))
+    fn with_group_no_effects<T>(
+        &self,
+        group: &PrefixedString,
+        f: impl FnOnce(&mut ConsumerGroup, Mono) -> T,
+    ) -> T {
+        self.with_group(group, |_, live_group, now| (GroupEffects::default(), f(live_group, now)))
     }
 
     /// Appends a group's entry to the metadata log. If that fails, the in-memory group no longer
     /// matches the log and is discarded.
-    async fn persist(self, group: Label, entry: Entry) {
+    async fn persist_entry(self, group: PrefixedString, entry: GroupLogEntry) {
         if let Err(why) = self.0.control.append_group_entry(&entry).await {
-            return self.0.coordinator.lock().evict(&group, why);
+            return self.0.state.lock().evict_group(&group, why);
         }
-        if let Entry::Generation { group, roster } = &entry {
+        if let GroupLogEntry::StartGeneration { group, metadata } = &entry {
             self.0.host.emit(GroupEvent::Generation {
-                group: group.shared(),
-                generation: roster.generation,
-                members: roster.members.0.len() as u64,
+                group: group.to_arc(),
+                generation: metadata.generation,
+                members: metadata.members.0.len() as u64,
             });
         }
-        self.update_group(&group, |_, live_group, now| (live_group.on_logged(now, &entry), ()));
+        self.with_group_and_wake_timer(&group, |_, live_group, now| {
+            (live_group.on_entry_committed(now, &entry), ())
+        });
     }
 
     /// The timer task. Handles expired deadlines for as long as this broker is the coordinator and
     /// has groups.
     async fn run_timers(self) {
-        let Inner { host, control, coordinator, timer_wakeup, .. } = &*self.0;
+        let GroupCoordinatorShared { host, control, state, timer_wakeup, .. } = &*self.0;
         let mut wake_at = host.now();
         loop {
             let now = host.now();
             if !control.is_controller() {
-                coordinator.lock().resign();
+                state.lock().resign();
             }
             // If this task was stalled, no heartbeats could be received during the stall.
             let stall = now.since(wake_at);
             let stall = if stall > LEADERSHIP_CHECK_INTERVAL { stall } else { Duration::ZERO };
-            let Some((due, next)) = coordinator.lock().poll_deadlines(now, stall) else { return };
+            let Some((due, next)) = state.lock().poll_deadlines(now, stall) else { return };
             for group in due {
-                self.with_group(&group, |_, live_group, now| (live_group.tick(now), ()));
+                self.with_group(&group, |_, live_group, now| {
+                    (live_group.handle_deadlines(now), ())
+                });
             }
             wake_at = next.min(now + LEADERSHIP_CHECK_INTERVAL);
-            let _ = host.clock().within(wake_at.since(now), timer_wakeup.notified()).await;
+            let _ = host.clock().timeout(wake_at.since(now), timer_wakeup.notified()).await;
         }
     }
 
     /// Handles JoinGroup.
-    pub(crate) async fn join(
+    pub(crate) async fn join_group(
         &self,
-        group: &Label,
-        protocol_type: &Label,
+        group: &PrefixedString,
+        protocol_type: &PrefixedString,
         metadata: MemberMetadata,
         member_id_required: bool,
     ) -> GroupResponse {
-        let number = self.0.coordinator.lock().next_member_number();
+        let number = self.0.state.lock().next_member_number();
         let mut rng = self.0.host.rng("group_member", number);
         let prefix = metadata.instance_id.as_ref().unwrap_or(&metadata.client_id);
-        let new_id = Label::from(&*format!("{}-{:016x}{:016x}", &**prefix, rng.bits(), rng.bits()));
-        let response = self.submit(group, |live_group, now, ticket| {
-            live_group.join(now, ticket, (protocol_type, metadata), (new_id, member_id_required))
+        let new_id =
+            PrefixedString::from(&*format!("{}-{:016x}{:016x}", &**prefix, rng.bits(), rng.bits()));
+        let response = self.submit_and_wait(group, |live_group, now, ticket| {
+            live_group.handle_join(
+                now,
+                ticket,
+                (protocol_type, metadata),
+                (new_id, member_id_required),
+            )
         });
         response.await.unwrap_or_else(GroupResponse::Rejected)
     }
 
     /// Handles SyncGroup.
-    pub(crate) async fn sync(
+    pub(crate) async fn sync_group(
         &self,
-        group: &Label,
+        group: &PrefixedString,
         requester: (&GroupMemberIdentity, i32),
-        assignments: Vec<(Label, Bytes)>,
+        assignments: Vec<(PrefixedString, Bytes)>,
     ) -> GroupResponse {
-        let response = self.submit(group, |live_group, now, ticket| {
-            live_group.sync(now, ticket, requester, assignments)
+        let response = self.submit_and_wait(group, |live_group, now, ticket| {
+            live_group.handle_sync(now, ticket, requester, assignments)
         });
         response.await.unwrap_or_else(GroupResponse::Rejected)
     }
@@ -240,45 +264,53 @@ impl Groups {
     /// Handles Heartbeat.
     pub(crate) async fn heartbeat(
         &self,
-        group: &Label,
+        group: &PrefixedString,
         identity: &GroupMemberIdentity,
         generation: i32,
     ) -> Result<(), ResponseError> {
-        self.ensure_coordinator().await?;
-        self.inspect_group(group, |live_group, now| live_group.heartbeat(now, identity, generation))
+        self.ensure_active().await?;
+        self.with_group_no_effects(group, |live_group, now| {
+            live_group.handle_heartbeat(now, identity, generation)
+        })
     }
 
     /// Handles LeaveGroup.
-    pub(crate) async fn leave(
+    pub(crate) async fn leave_group(
         &self,
-        group: &Label,
+        group: &PrefixedString,
         identity: &GroupMemberIdentity,
     ) -> Result<(), ResponseError> {
-        self.ensure_coordinator().await?;
-        self.update_group(group, |_, live_group, now| match live_group.leave(now, identity) {
-            Ok(effects) => (effects, Ok(())),
-            Err(why) => (Effects::default(), Err(why)),
+        self.ensure_active().await?;
+        self.with_group_and_wake_timer(group, |_, live_group, now| {
+            match live_group.handle_leave(now, identity) {
+                Ok(effects) => (effects, Ok(())),
+                Err(why) => (GroupEffects::default(), Err(why)),
+            }
         })
     }
 
     /// Handles OffsetCommit.
-    pub(crate) async fn commit(
+    pub(crate) async fn commit_offsets(
         &self,
-        group: &Label,
+        group: &PrefixedString,
         (identity, generation): (&GroupMemberIdentity, i32),
-        offsets: Vec<OffsetRecord>,
+        offsets: Vec<OffsetCommitRecord>,
     ) -> Result<(), ResponseError> {
-        self.ensure_coordinator().await?;
+        self.ensure_active().await?;
         let bugs = self.0.control.bugs();
-        let checked = self.inspect_group(group, |live_group, now| {
-            live_group.check_commit(now, identity, generation)
+        let checked = self.with_group_no_effects(group, |live_group, now| {
+            live_group.check_offset_commit(now, identity, generation)
         });
         if !bugs.old_generation_commits {
             checked?;
         }
-        let by =
-            (generation >= 0 || !identity.id.is_empty()).then(|| (identity.id.clone(), generation));
-        let entry = Entry::Commit { group: group.clone(), by, offsets: List(offsets) };
+        let committer = (generation >= 0 || !identity.member_id.is_empty())
+            .then(|| (identity.member_id.clone(), generation));
+        let entry = GroupLogEntry::CommitOffsets {
+            group: group.clone(),
+            committer,
+            offsets: CountedList(offsets),
+        };
         if bugs.commit_before_log {
             let control = self.0.control.clone();
             let append = async move {
@@ -292,27 +324,27 @@ impl Groups {
 
     /// Returns a group's stored state, including every offset commit that was acknowledged before
     /// the call.
-    pub(crate) async fn fetch_offsets(
+    pub(crate) async fn read_stored_group(
         &self,
-        group: &Label,
+        group: &PrefixedString,
     ) -> Result<Option<StoredGroup>, ResponseError> {
         if !self.0.control.bugs().offsets_read_anywhere {
-            self.ensure_coordinator().await?;
+            self.ensure_active().await?;
             self.0.control.read_barrier().await?;
         }
         Ok(self.0.control.group_store().with(|store| store.get(group).cloned()))
     }
 
     /// Describes a group, or returns `None` if it does not exist.
-    pub(crate) async fn describe(
+    pub(crate) async fn describe_group(
         &self,
-        group: &Label,
+        group: &PrefixedString,
     ) -> Result<Option<GroupDescription>, ResponseError> {
-        self.ensure_coordinator().await?;
+        self.ensure_active().await?;
         if self.0.control.group_store().with(|store| store.get(group).is_none()) {
             return Ok(None);
         }
-        Ok(self.inspect_group(group, |live_group, _| {
+        Ok(self.with_group_no_effects(group, |live_group, _| {
             let (protocol_type, protocol, members) = live_group.describe();
             let members = members
                 .into_iter()
@@ -320,18 +352,31 @@ impl Groups {
                 .collect();
             let protocol_type = protocol_type.clone();
             let protocol = protocol.clone();
-            Some(GroupDescription { state: live_group.state(), protocol_type, protocol, members })
+            Some(GroupDescription {
+                state: live_group.state_name(),
+                protocol_type,
+                protocol,
+                members,
+            })
         }))
     }
 
     /// Returns the name, protocol type and state of every group.
-    pub(crate) async fn list(&self) -> Result<Vec<(Label, Label, &'static str)>, ResponseError> {
-        self.ensure_coordinator().await?;
+    pub(crate) async fn list_groups(
+        &self,
+    ) -> Result<Vec<(PrefixedString, PrefixedString, &'static str)>, ResponseError> {
+        self.ensure_active().await?;
         let protocol_type_of = |stored: &StoredGroup| stored.metadata.protocol_type.clone();
-        let all: Vec<(Label, Label)> = self.0.control.group_store().with(|store| {
-            store.all().map(|(group, stored)| (group.clone(), protocol_type_of(stored))).collect()
-        });
-        let state = |group: &Label| self.inspect_group(group, |live_group, _| live_group.state());
+        let all: Vec<(PrefixedString, PrefixedString)> =
+            self.0.control.group_store().with(|store| {
+                store
+                    .iter()
+                    .map(|(group, stored)| (group.clone(), protocol_type_of(stored)))
+                    .collect()
+            });
+        let state = |group: &PrefixedString| {
+            self.with_group_no_effects(group, |live_group, _| live_group.state_name())
+        };
         Ok(all
             .into_iter()
             .map(|(group, protocol_type)| (group.clone(), protocol_type, state(&group)))
@@ -342,33 +387,42 @@ impl Groups {
     /// consumer protocol are understood.
     pub(crate) async fn subscribed_topics(
         &self,
-        group: &Label,
+        group: &PrefixedString,
     ) -> Result<BTreeSet<String>, ResponseError> {
-        let description = self.describe(group).await?.ok_or(ResponseError::GroupIdNotFound)?;
+        let description =
+            self.describe_group(group).await?.ok_or(ResponseError::GroupIdNotFound)?;
         let metadata =
             description.members.iter().filter(|_| &*description.protocol_type == "consumer");
-        Ok(metadata.flat_map(|(_, metadata)| subscription::topics(metadata)).collect())
+        Ok(metadata
+            .flat_map(|(_, metadata)| subscription::parse_subscribed_topics(metadata))
+            .collect())
     }
 
     /// Deletes one group, for DeleteGroups.
-    pub(crate) async fn delete(&self, group: &Label) -> Result<(), ResponseError> {
-        self.ensure_coordinator().await?;
-        if !self.inspect_group(group, |live_group, _| live_group.is_empty()) {
+    pub(crate) async fn delete_group(&self, group: &PrefixedString) -> Result<(), ResponseError> {
+        self.ensure_active().await?;
+        if !self.with_group_no_effects(group, |live_group, _| live_group.is_empty()) {
             return Err(ResponseError::NonEmptyGroup);
         }
-        self.0.control.append_group_entry(&Entry::Delete { group: group.clone() }).await?;
-        self.0.coordinator.lock().evict(group, ResponseError::GroupIdNotFound);
+        self.0
+            .control
+            .append_group_entry(&GroupLogEntry::DeleteGroup { group: group.clone() })
+            .await?;
+        self.0.state.lock().evict_group(group, ResponseError::GroupIdNotFound);
         Ok(())
     }
 
     /// Handles OffsetDelete.
     pub(crate) async fn delete_offsets(
         &self,
-        group: &Label,
-        partitions: Vec<(Label, u32)>,
+        group: &PrefixedString,
+        partitions: Vec<(PrefixedString, u32)>,
     ) -> Result<(), ResponseError> {
-        self.ensure_coordinator().await?;
-        let entry = Entry::Forget { group: group.clone(), places: List(partitions) };
+        self.ensure_active().await?;
+        let entry = GroupLogEntry::DeleteOffsets {
+            group: group.clone(),
+            partitions: CountedList(partitions),
+        };
         self.0.control.append_group_entry(&entry).await
     }
 }

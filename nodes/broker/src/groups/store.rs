@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
-use super::entry::{Entry, GenerationMetadata, MemberMetadata, OffsetRecord};
-use crate::coding::{Coded, Label, List};
-use crate::rules::Plants;
+use super::entry::{GenerationMetadata, GroupLogEntry, MemberMetadata, OffsetCommitRecord};
+use crate::coding::{BinaryCodec, CountedList, PrefixedString};
+use crate::rules::InjectedBugs;
 
 /// The maximum number of groups. Attempts to create more are rejected.
 pub(crate) const MAX_GROUPS: usize = 10_000;
@@ -27,9 +27,9 @@ pub(crate) struct CommittedOffset {
     /// The offset of the next record to consume.
     pub(crate) offset: i64,
     /// The leader epoch of the last consumed record, or -1 if unknown.
-    pub(crate) epoch: i32,
+    pub(crate) leader_epoch: i32,
     /// The metadata string that the client committed with the offset.
-    pub(crate) metadata: Label,
+    pub(crate) metadata: PrefixedString,
 }
 
 /// The durable state of one group.
@@ -38,9 +38,9 @@ pub(crate) struct StoredGroup {
     /// The current generation. Generation 0 has no members.
     pub(crate) metadata: GenerationMetadata,
     /// Whether the assignments of the current generation are stored.
-    pub(crate) assigned: bool,
+    pub(crate) has_assignments: bool,
     /// The committed offsets, by topic and partition.
-    pub(crate) offsets: BTreeMap<(Label, u32), CommittedOffset>,
+    pub(crate) offsets: BTreeMap<(PrefixedString, u32), CommittedOffset>,
     /// How long the group has had neither members nor commits.
     idle_ms: u64,
 }
@@ -52,11 +52,11 @@ impl StoredGroup {
     }
 
     /// Returns the fingerprint of the group's state, excluding its offsets.
-    fn fingerprint(&self, group: &Label) -> Fingerprint {
+    fn fingerprint(&self, group: &PrefixedString) -> Fingerprint {
         let mut out = Vec::new();
-        (group.clone(), self.assigned, self.idle_ms).put(&mut out);
-        self.metadata.put(&mut out);
-        Fingerprint::of(&out)
+        (group.clone(), self.has_assignments, self.idle_ms).encode_into(&mut out);
+        self.metadata.encode_into(&mut out);
+        Fingerprint::of_bytes(&out)
     }
 }
 
@@ -65,43 +65,52 @@ impl StoredGroup {
 struct Fingerprint(u64, u64);
 
 impl Fingerprint {
-    fn of(bytes: &[u8]) -> Fingerprint {
+    fn of_bytes(bytes: &[u8]) -> Fingerprint {
         let half = |seed| u64::from(crc32c::crc32c_append(seed, bytes));
         Fingerprint(half(1) << 32 | half(2 << 20), bytes.len() as u64)
     }
 
     fn of_offset(
-        group: &Label,
-        (topic, partition): &(Label, u32),
+        group: &PrefixedString,
+        (topic, partition): &(PrefixedString, u32),
         committed: &CommittedOffset,
     ) -> Fingerprint {
         let mut out = Vec::new();
-        group.put(&mut out);
-        to_record((topic, *partition), committed).put(&mut out);
-        Fingerprint::of(&out)
+        group.encode_into(&mut out);
+        to_offset_record((topic, *partition), committed).encode_into(&mut out);
+        Fingerprint::of_bytes(&out)
     }
 }
 
-fn to_record((topic, partition): (&Label, u32), committed: &CommittedOffset) -> OffsetRecord {
-    let CommittedOffset { offset, epoch, metadata } = committed.clone();
-    OffsetRecord { topic: topic.clone(), partition, offset, epoch: (epoch + 1) as u32, metadata }
+fn to_offset_record(
+    (topic, partition): (&PrefixedString, u32),
+    committed: &CommittedOffset,
+) -> OffsetCommitRecord {
+    let CommittedOffset { offset, leader_epoch, metadata } = committed.clone();
+    OffsetCommitRecord {
+        topic: topic.clone(),
+        partition,
+        offset,
+        leader_epoch_plus_one: (leader_epoch + 1) as u32,
+        metadata,
+    }
 }
 
 /// The durable state of all consumer groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GroupStore {
-    groups: BTreeMap<Label, StoredGroup>,
+    groups: BTreeMap<PrefixedString, StoredGroup>,
     fingerprint: Fingerprint,
 }
 
 impl GroupStore {
     /// Looks up a group by name.
     pub(crate) fn get(&self, group: &str) -> Option<&StoredGroup> {
-        self.groups.get(&Label::from(group))
+        self.groups.get(&PrefixedString::from(group))
     }
 
     /// Returns all groups, sorted by name.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (&Label, &StoredGroup)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&PrefixedString, &StoredGroup)> {
         self.groups.iter()
     }
 
@@ -111,7 +120,7 @@ impl GroupStore {
     }
 
     /// The approximate size of the output of `encode`.
-    pub(crate) fn size(&self) -> u64 {
+    pub(crate) fn approx_encoded_size(&self) -> u64 {
         self.fingerprint.1
     }
 
@@ -130,7 +139,7 @@ impl GroupStore {
     }
 
     /// Applies `change` to a group, creating the group if it does not exist.
-    fn update_group(&mut self, group: &Label, change: impl FnOnce(&mut StoredGroup)) {
+    fn update_group(&mut self, group: &PrefixedString, change: impl FnOnce(&mut StoredGroup)) {
         let previous = self.groups.get(group).map(|stored| stored.fingerprint(group));
         if let Some(fingerprint) = previous {
             self.update_fingerprint(fingerprint, false);
@@ -143,8 +152,8 @@ impl GroupStore {
 
     fn set_offset(
         &mut self,
-        group: &Label,
-        topic_partition: (Label, u32),
+        group: &PrefixedString,
+        topic_partition: (PrefixedString, u32),
         committed: Option<CommittedOffset>,
     ) {
         let new = committed
@@ -163,10 +172,10 @@ impl GroupStore {
         }
     }
 
-    fn remove(&mut self, group: &Label) {
+    fn remove(&mut self, group: &PrefixedString) {
         let partitions =
             self.groups.get(group).map(|stored| stored.offsets.keys().cloned().collect());
-        let partitions: Vec<(Label, u32)> = partitions.unwrap_or_default();
+        let partitions: Vec<(PrefixedString, u32)> = partitions.unwrap_or_default();
         partitions
             .into_iter()
             .for_each(|topic_partition| self.set_offset(group, topic_partition, None));
@@ -179,7 +188,7 @@ impl GroupStore {
     pub(crate) fn remove_topic_offsets(&mut self, topic: &str) {
         let mut to_remove = Vec::new();
         for (group, stored) in &self.groups {
-            let from = (Label::from(topic), 0);
+            let from = (PrefixedString::from(topic), 0);
             let partitions =
                 stored.offsets.range(from..).take_while(|((name, _), _)| **name == *topic);
             to_remove.extend(
@@ -192,35 +201,52 @@ impl GroupStore {
     }
 
     /// Applies a log entry. The same store and entry always produce the same store and result.
-    pub(crate) fn apply(&mut self, entry: &Entry, bugs: Plants) -> Result<(), ResponseError> {
+    pub(crate) fn apply(
+        &mut self,
+        entry: &GroupLogEntry,
+        bugs: InjectedBugs,
+    ) -> Result<(), ResponseError> {
         if !entry.is_valid() {
             return Err(ResponseError::InvalidRequest);
         }
         match entry {
-            Entry::Generation { group, roster } => self.start_generation(group, roster),
-            Entry::Assignments { group, generation, parts } => {
-                self.assign(group, *generation, &parts.0)
+            GroupLogEntry::StartGeneration { group, metadata: roster } => {
+                self.start_generation(group, roster)
             }
-            Entry::Commit { group, by: committer, offsets } => {
+            GroupLogEntry::StoreAssignments { group, generation, assignments } => {
+                self.store_assignments(group, *generation, &assignments.0)
+            }
+            GroupLogEntry::CommitOffsets { group, committer, offsets } => {
                 let committer = committer.as_ref().filter(|_| !bugs.old_generation_commits);
                 if !bugs.old_generation_commits || self.get(group).is_none() {
-                    self.check_commit(group, committer)?;
+                    self.check_offset_commit(group, committer)?;
                 }
                 if self.get(group).is_none_or(|stored| stored.idle_ms > 0) {
                     self.update_group(group, |stored| stored.idle_ms = 0);
                 }
-                for OffsetRecord { topic, partition, offset, epoch, metadata } in &offsets.0 {
-                    let epoch = i32::try_from(*epoch).map_or(-1, |epoch| epoch - 1);
-                    let committed =
-                        CommittedOffset { offset: *offset, epoch, metadata: metadata.clone() };
+                for OffsetCommitRecord {
+                    topic,
+                    partition,
+                    offset,
+                    leader_epoch_plus_one,
+                    metadata,
+                } in &offsets.0
+                {
+                    let leader_epoch =
+                        i32::try_from(*leader_epoch_plus_one).map_or(-1, |epoch| epoch - 1);
+                    let committed = CommittedOffset {
+                        offset: *offset,
+                        leader_epoch,
+                        metadata: metadata.clone(),
+                    };
                     self.set_offset(group, (topic.clone(), *partition), Some(committed));
                 }
                 Ok(())
             }
-            Entry::ReplaceMember { group, generation, from, seat } => {
-                self.replace_member(group, *generation, from, seat)
+            GroupLogEntry::ReplaceMember { group, generation, old_member_id, new_member } => {
+                self.replace_member(group, *generation, old_member_id, new_member)
             }
-            Entry::Delete { group } => match self.get(group) {
+            GroupLogEntry::DeleteGroup { group } => match self.get(group) {
                 None => Err(ResponseError::GroupIdNotFound),
                 Some(stored) if !stored.is_empty() => Err(ResponseError::NonEmptyGroup),
                 Some(_) => {
@@ -228,21 +254,21 @@ impl GroupStore {
                     Ok(())
                 }
             },
-            Entry::Forget { group, places: partitions } => {
+            GroupLogEntry::DeleteOffsets { group, partitions } => {
                 self.get(group).ok_or(ResponseError::GroupIdNotFound)?;
                 partitions.0.iter().for_each(|topic_partition| {
                     self.set_offset(group, topic_partition.clone(), None)
                 });
                 Ok(())
             }
-            Entry::Age { by_ms, most_ms } => {
+            GroupLogEntry::AgeEmptyGroups { elapsed_ms, max_idle_ms } => {
                 let idle = self.groups.iter().filter(|(_, stored)| stored.is_empty());
-                let idle: Vec<Label> = idle.map(|(group, _)| group.clone()).collect();
+                let idle: Vec<PrefixedString> = idle.map(|(group, _)| group.clone()).collect();
                 for group in idle {
                     self.update_group(&group, |stored| {
-                        stored.idle_ms = stored.idle_ms.saturating_add(*by_ms)
+                        stored.idle_ms = stored.idle_ms.saturating_add(*elapsed_ms)
                     });
-                    if self.groups[&group].idle_ms > *most_ms {
+                    if self.groups[&group].idle_ms > *max_idle_ms {
                         self.remove(&group);
                     }
                 }
@@ -253,7 +279,7 @@ impl GroupStore {
 
     fn start_generation(
         &mut self,
-        group: &Label,
+        group: &PrefixedString,
         metadata: &GenerationMetadata,
     ) -> Result<(), ResponseError> {
         let previous = self.get(group).map_or(0, |stored| stored.metadata.generation);
@@ -264,22 +290,23 @@ impl GroupStore {
             return Err(ResponseError::GroupMaxSizeReached);
         }
         self.update_group(group, |stored| {
-            (stored.metadata, stored.assigned, stored.idle_ms) = (metadata.clone(), false, 0);
+            (stored.metadata, stored.has_assignments, stored.idle_ms) =
+                (metadata.clone(), false, 0);
         });
         Ok(())
     }
 
-    fn assign(
+    fn store_assignments(
         &mut self,
-        group: &Label,
+        group: &PrefixedString,
         generation: i32,
-        assignments: &[(Label, Bytes)],
+        assignments: &[(PrefixedString, Bytes)],
     ) -> Result<(), ResponseError> {
         self.group_at_generation(group, generation)?;
-        let assignments: BTreeMap<&Label, &Bytes> =
+        let assignments: BTreeMap<&PrefixedString, &Bytes> =
             assignments.iter().map(|(id, assignment)| (id, assignment)).collect();
         self.update_group(group, |stored| {
-            stored.assigned = true;
+            stored.has_assignments = true;
             for member in &mut stored.metadata.members.0 {
                 member.assignment =
                     assignments.get(&member.id).copied().cloned().unwrap_or_default();
@@ -290,7 +317,7 @@ impl GroupStore {
 
     fn group_at_generation(
         &self,
-        group: &Label,
+        group: &PrefixedString,
         generation: i32,
     ) -> Result<&StoredGroup, ResponseError> {
         let stored = self.get(group).ok_or(ResponseError::UnknownMemberId)?;
@@ -300,10 +327,10 @@ impl GroupStore {
         }
     }
 
-    fn check_commit(
+    fn check_offset_commit(
         &self,
-        group: &Label,
-        committer: Option<&(Label, i32)>,
+        group: &PrefixedString,
+        committer: Option<&(PrefixedString, i32)>,
     ) -> Result<(), ResponseError> {
         let Some((member, generation)) = committer else {
             let stored = self.get(group);
@@ -320,9 +347,9 @@ impl GroupStore {
 
     fn replace_member(
         &mut self,
-        group: &Label,
+        group: &PrefixedString,
         generation: i32,
-        old_id: &Label,
+        old_id: &PrefixedString,
         member: &MemberMetadata,
     ) -> Result<(), ResponseError> {
         let stored = self.group_at_generation(group, generation)?;
@@ -346,42 +373,46 @@ impl GroupStore {
     /// Encodes all groups, each as its name, generation metadata, assigned flag, idle time and
     /// offsets.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.size() as usize + 16);
-        (self.groups.len() as u32).put(&mut out);
+        let mut out = Vec::with_capacity(self.approx_encoded_size() as usize + 16);
+        (self.groups.len() as u32).encode_into(&mut out);
         for (group, stored) in &self.groups {
-            group.put(&mut out);
-            stored.metadata.put(&mut out);
-            (stored.assigned, stored.idle_ms).put(&mut out);
+            group.encode_into(&mut out);
+            stored.metadata.encode_into(&mut out);
+            (stored.has_assignments, stored.idle_ms).encode_into(&mut out);
             let offsets = stored.offsets.iter();
-            let offsets = offsets
-                .map(|((topic, partition), committed)| to_record((topic, *partition), committed));
-            List(offsets.collect()).put(&mut out);
+            let offsets = offsets.map(|((topic, partition), committed)| {
+                to_offset_record((topic, *partition), committed)
+            });
+            CountedList(offsets.collect()).encode_into(&mut out);
         }
         out
     }
 
     /// Decodes the output of `encode` from the front of `from`. Returns `None` if the bytes are
     /// invalid.
-    pub(crate) fn take(from: &mut &[u8]) -> Option<GroupStore> {
+    pub(crate) fn decode_from(from: &mut &[u8]) -> Option<GroupStore> {
         let mut store = GroupStore::default();
-        for _ in 0..u32::take(from)? {
-            let group = Label::take(from)?;
-            let generation_metadata = GenerationMetadata::take(from)?;
-            let (assigned, idle_ms) = Coded::take(from)?;
+        for _ in 0..u32::decode_from(from)? {
+            let group = PrefixedString::decode_from(from)?;
+            let generation_metadata = GenerationMetadata::decode_from(from)?;
+            let (has_assignments, idle_ms) = BinaryCodec::decode_from(from)?;
             let in_order = store.groups.last_key_value().is_none_or(|(last, _)| *last < group);
             if !in_order {
                 return None;
             }
             let offsets = BTreeMap::new();
             store.update_group(&group, |stored| {
-                *stored = StoredGroup { metadata: generation_metadata, assigned, offsets, idle_ms }
+                *stored =
+                    StoredGroup { metadata: generation_metadata, has_assignments, offsets, idle_ms }
             });
-            for OffsetRecord { topic, partition, offset, epoch, metadata } in List::take(from)?.0 {
-                let epoch = i32::try_from(epoch).ok()? - 1;
+            for OffsetCommitRecord { topic, partition, offset, leader_epoch_plus_one, metadata } in
+                CountedList::decode_from(from)?.0
+            {
+                let leader_epoch = i32::try_from(leader_epoch_plus_one).ok()? - 1;
                 store.set_offset(
                     &group,
                     (topic, partition),
-                    Some(CommittedOffset { offset, epoch, metadata }),
+                    Some(CommittedOffset { offset, leader_epoch, metadata }),
                 );
             }
         }

@@ -5,29 +5,43 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn label(text: &str) -> Label {
+fn label(text: &str) -> PrefixedString {
     text.into()
 }
 
-fn generation(group: &str, generation: i32, members: &[&str]) -> Entry {
+fn generation_entry(group: &str, generation: i32, members: &[&str]) -> GroupLogEntry {
     let member_list =
         members.iter().map(|id| MemberMetadata { id: label(id), ..MemberMetadata::default() });
-    let roster = GenerationMetadata {
+    let metadata = GenerationMetadata {
         generation,
-        members: List(member_list.collect()),
+        members: CountedList(member_list.collect()),
         ..GenerationMetadata::default()
     };
-    Entry::Generation { group: label(group), roster }
+    GroupLogEntry::StartGeneration { group: label(group), metadata }
 }
 
-fn commit(group: &str, by: Option<(&str, i32)>, partition: u32, offset: i64) -> Entry {
-    let offset = OffsetRecord { topic: label("t"), partition, offset, ..OffsetRecord::default() };
-    let by = by.map(|(member, generation)| (label(member), generation));
-    Entry::Commit { group: label(group), by, offsets: List(vec![offset]) }
+fn offset_commit_entry(
+    group: &str,
+    by: Option<(&str, i32)>,
+    partition: u32,
+    offset: i64,
+) -> GroupLogEntry {
+    let offset = OffsetCommitRecord {
+        topic: label("t"),
+        partition,
+        offset,
+        ..OffsetCommitRecord::default()
+    };
+    let committer = by.map(|(member, generation)| (label(member), generation));
+    GroupLogEntry::CommitOffsets {
+        group: label(group),
+        committer,
+        offsets: CountedList(vec![offset]),
+    }
 }
 
-fn apply(store: &mut GroupStore, entry: &Entry) -> Result<(), ResponseError> {
-    store.apply(entry, Plants::default())
+fn apply_entry(store: &mut GroupStore, entry: &GroupLogEntry) -> Result<(), ResponseError> {
+    store.apply(entry, InjectedBugs::default())
 }
 
 fn committed_offset(store: &GroupStore, group: &str, partition: u32) -> Option<i64> {
@@ -38,82 +52,93 @@ fn committed_offset(store: &GroupStore, group: &str, partition: u32) -> Option<i
 fn only_members_of_the_current_generation_can_commit() {
     let mut store = GroupStore::default();
     assert_eq!(
-        apply(&mut store, &commit("g", Some(("a", 1)), 0, 1)),
+        apply_entry(&mut store, &offset_commit_entry("g", Some(("a", 1)), 0, 1)),
         Err(ResponseError::UnknownMemberId)
     );
-    apply(&mut store, &generation("g", 1, &["a"])).unwrap();
-    apply(&mut store, &commit("g", Some(("a", 1)), 0, 5)).unwrap();
+    apply_entry(&mut store, &generation_entry("g", 1, &["a"])).unwrap();
+    apply_entry(&mut store, &offset_commit_entry("g", Some(("a", 1)), 0, 5)).unwrap();
     assert_eq!(
-        apply(&mut store, &commit("g", Some(("b", 1)), 0, 6)),
+        apply_entry(&mut store, &offset_commit_entry("g", Some(("b", 1)), 0, 6)),
         Err(ResponseError::UnknownMemberId)
     );
-    assert_eq!(apply(&mut store, &commit("g", None, 0, 6)), Err(ResponseError::UnknownMemberId));
     assert_eq!(
-        apply(&mut store, &generation("g", 1, &["b"])),
+        apply_entry(&mut store, &offset_commit_entry("g", None, 0, 6)),
+        Err(ResponseError::UnknownMemberId)
+    );
+    assert_eq!(
+        apply_entry(&mut store, &generation_entry("g", 1, &["b"])),
         Err(ResponseError::IllegalGeneration)
     );
-    apply(&mut store, &generation("g", 2, &["a", "b"])).unwrap();
+    apply_entry(&mut store, &generation_entry("g", 2, &["a", "b"])).unwrap();
     assert_eq!(
-        apply(&mut store, &commit("g", Some(("a", 1)), 0, 6)),
+        apply_entry(&mut store, &offset_commit_entry("g", Some(("a", 1)), 0, 6)),
         Err(ResponseError::IllegalGeneration)
     );
     assert_eq!(committed_offset(&store, "g", 0), Some(5));
     assert_eq!(
-        apply(&mut store, &Entry::Delete { group: label("g") }),
+        apply_entry(&mut store, &GroupLogEntry::DeleteGroup { group: label("g") }),
         Err(ResponseError::NonEmptyGroup)
     );
-    apply(&mut store, &generation("g", 3, &[])).unwrap();
-    apply(&mut store, &commit("g", None, 0, 3)).unwrap();
+    apply_entry(&mut store, &generation_entry("g", 3, &[])).unwrap();
+    apply_entry(&mut store, &offset_commit_entry("g", None, 0, 3)).unwrap();
     assert_eq!(
         committed_offset(&store, "g", 0),
         Some(3),
         "a non-member can rewind the offset of an empty group"
     );
-    apply(&mut store, &Entry::Delete { group: label("g") }).unwrap();
+    apply_entry(&mut store, &GroupLogEntry::DeleteGroup { group: label("g") }).unwrap();
     assert_eq!(store, GroupStore::default());
 }
 
 #[test]
 fn empty_groups_expire_after_the_retention_time() {
     let mut store = GroupStore::default();
-    apply(&mut store, &commit("alone", None, 0, 5)).unwrap();
-    apply(&mut store, &generation("busy", 1, &["a"])).unwrap();
-    let age = Entry::Age { by_ms: 60, most_ms: 100 };
-    apply(&mut store, &age).unwrap();
-    apply(&mut store, &commit("alone", None, 0, 6)).unwrap();
-    apply(&mut store, &age).unwrap();
+    apply_entry(&mut store, &offset_commit_entry("alone", None, 0, 5)).unwrap();
+    apply_entry(&mut store, &generation_entry("busy", 1, &["a"])).unwrap();
+    let age = GroupLogEntry::AgeEmptyGroups { elapsed_ms: 60, max_idle_ms: 100 };
+    apply_entry(&mut store, &age).unwrap();
+    apply_entry(&mut store, &offset_commit_entry("alone", None, 0, 6)).unwrap();
+    apply_entry(&mut store, &age).unwrap();
     assert_eq!(committed_offset(&store, "alone", 0), Some(6), "a commit resets the idle time");
-    apply(&mut store, &age).unwrap();
+    apply_entry(&mut store, &age).unwrap();
     assert!(
         store.get("alone").is_none() && store.get("busy").is_some() && !store.has_empty_groups()
     );
 }
 
-fn entries() -> impl Strategy<Value = Vec<Entry>> {
+fn arb_group_entries() -> impl Strategy<Value = Vec<GroupLogEntry>> {
     let group = || prop::sample::select(vec!["g", "h"]);
     let member = || prop::sample::select(vec!["a", "b", "c"]);
     let entry = prop_oneof![
         (group(), 1..6i32, prop::collection::btree_set(member(), 0..3)).prop_map(
             |(group, number, members)| {
-                generation(group, number, &members.into_iter().collect::<Vec<_>>())
+                generation_entry(group, number, &members.into_iter().collect::<Vec<_>>())
             }
         ),
-        (group(), prop::option::of((member(), 1..6i32)), 0..3u32, 0..99i64)
-            .prop_map(|(group, by, partition, offset)| commit(group, by, partition, offset)),
+        (group(), prop::option::of((member(), 1..6i32)), 0..3u32, 0..99i64).prop_map(
+            |(group, by, partition, offset)| offset_commit_entry(group, by, partition, offset)
+        ),
         (group(), 1..6i32, member()).prop_map(|(group, generation, id)| {
-            let parts = List(vec![(label(id), Bytes::from_static(b"part"))]);
-            Entry::Assignments { group: label(group), generation, parts }
+            let assignments = CountedList(vec![(label(id), Bytes::from_static(b"part"))]);
+            GroupLogEntry::StoreAssignments { group: label(group), generation, assignments }
         }),
         (group(), 1..6i32, member(), member()).prop_map(|(group, generation, from, to)| {
-            let seat = MemberMetadata { id: label(&format!("{to}2")), ..MemberMetadata::default() };
-            Entry::ReplaceMember { group: label(group), generation, from: label(from), seat }
+            let new_member =
+                MemberMetadata { id: label(&format!("{to}2")), ..MemberMetadata::default() };
+            GroupLogEntry::ReplaceMember {
+                group: label(group),
+                generation,
+                old_member_id: label(from),
+                new_member,
+            }
         }),
-        group().prop_map(|group| Entry::Delete { group: label(group) }),
-        (group(), 0..3u32).prop_map(|(group, partition)| Entry::Forget {
+        group().prop_map(|group| GroupLogEntry::DeleteGroup { group: label(group) }),
+        (group(), 0..3u32).prop_map(|(group, partition)| GroupLogEntry::DeleteOffsets {
             group: label(group),
-            places: List(vec![(label("t"), partition)]),
+            partitions: CountedList(vec![(label("t"), partition)]),
         }),
-        (0..50u64).prop_map(|by_ms| Entry::Age { by_ms, most_ms: 100 }),
+        (0..50u64)
+            .prop_map(|elapsed_ms| GroupLogEntry::AgeEmptyGroups { elapsed_ms, max_idle_ms: 100 }),
     ];
     prop::collection::vec(entry, 0..40)
 }
@@ -121,23 +146,23 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
 proptest! {
     #[test]
     fn store_round_trips_with_the_same_hash(
-        entries in entries(), delete_topic in any::<bool>(),
+        entries in arb_group_entries(), delete_topic in any::<bool>(),
     ) {
         let mut store = GroupStore::default();
         for entry in &entries {
-            let _ = apply(&mut store, entry);
+            let _ = apply_entry(&mut store, entry);
         }
         if delete_topic {
             store.remove_topic_offsets("t");
-            prop_assert!(store.all().all(|(_, stored)| stored.offsets.is_empty()));
+            prop_assert!(store.iter().all(|(_, stored)| stored.offsets.is_empty()));
         }
         let bytes = store.encode();
         let from = &mut &bytes[..];
-        let decoded = GroupStore::take(from);
+        let decoded = GroupStore::decode_from(from);
         prop_assert_eq!(decoded.as_ref(), Some(&store), "the hash and size must match too");
         prop_assert!(from.is_empty());
         for len in 0..bytes.len() {
-            prop_assert!(GroupStore::take(&mut &bytes[..len]).is_none());
+            prop_assert!(GroupStore::decode_from(&mut &bytes[..len]).is_none());
         }
     }
 }

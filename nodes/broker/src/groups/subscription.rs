@@ -8,7 +8,7 @@
 use bytes::Buf;
 
 /// Returns the topics that a member subscribes to.
-pub(super) fn topics(mut metadata: &[u8]) -> Vec<String> {
+pub(super) fn parse_subscribed_topics(mut metadata: &[u8]) -> Vec<String> {
     let mut read = || {
         metadata.try_get_i16().ok()?;
         let count = usize::try_from(metadata.try_get_i32().ok()?).ok()?;
@@ -25,15 +25,15 @@ pub(super) fn topics(mut metadata: &[u8]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::topics;
+    use super::parse_subscribed_topics;
 
     #[test]
     fn topics_are_parsed_and_malformed_metadata_yields_none() {
         let metadata = b"\0\x01\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff\0\0\0\0";
-        assert_eq!(topics(metadata), ["a", "bc"]);
+        assert_eq!(parse_subscribed_topics(metadata), ["a", "bc"]);
         for len in 0..13 {
-            assert!(topics(&metadata[..len]).is_empty(), "{len}");
+            assert!(parse_subscribed_topics(&metadata[..len]).is_empty(), "{len}");
         }
-        assert!(topics(b"\0\0\x7f\xff\xff\xff\0\x01a").is_empty());
+        assert!(parse_subscribed_topics(b"\0\0\x7f\xff\xff\xff\0\x01a").is_empty());
     }
 }

@@ -32,13 +32,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Mono, Work, is_full};
+use host::{Mono, Work, is_disk_full};
 
-use super::state::State;
-use super::writer::Writer;
-use super::{Inner, Progress};
-use crate::batch::Batch;
-use crate::config::{Own, WalCommit, WalProfile};
+use super::state::LogState;
+use super::writer::LogWriter;
+use super::{LogNotification, LogShared};
+use crate::batch::RecordBatch;
+use crate::config::{BrokerSettings, WalCommit, WalProfile};
 use crate::event::BrokerEvent;
 
 /// The delay between attempts to write to a full disk.
@@ -49,31 +49,31 @@ const IDLE_MARKER_DELAY: Duration = Duration::from_millis(100);
 
 /// The queue, commit and fsync limits of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CommitProfile {
+pub(crate) struct GroupCommitLimits {
     /// The maximum number of queued batches.
-    pub(crate) max_queued: u64,
+    pub(crate) max_queued_batches: u64,
     /// The maximum number of batches per commit.
-    pub(crate) max_batches: u64,
+    pub(crate) max_commit_batches: u64,
     /// The maximum number of bytes per commit.
-    pub(crate) max_bytes: u64,
+    pub(crate) max_commit_bytes: u64,
     /// How long the first queued batch waits for others. `None` except in `window` mode.
     pub(crate) linger: Option<Duration>,
     /// The number of written records that triggers an fsync, or 0 for no limit.
-    pub(crate) flush_records: u64,
+    pub(crate) fsync_after_records: u64,
     /// The maximum time that a written record waits for an fsync.
-    pub(crate) flush_interval: Option<Duration>,
+    pub(crate) fsync_interval: Option<Duration>,
 }
 
 /// Tracks records that are written but not yet fsynced.
 #[derive(Debug, Default)]
-pub(crate) struct Unsynced {
-    records: u64,
-    since: Option<Mono>,
+pub(crate) struct UnsyncedRecords {
+    count: u64,
+    first_written_at: Option<Mono>,
 }
 
-impl CommitProfile {
+impl GroupCommitLimits {
     /// Builds the commit profile from the broker's settings.
-    pub(crate) fn of(settings: &Own) -> CommitProfile {
+    pub(crate) fn from_settings(settings: &BrokerSettings) -> GroupCommitLimits {
         let (queue, batch, megabytes, wait) = match settings.wal_profile {
             WalProfile::Low => (2_500, 500, 5, 20),
             WalProfile::Medium => (10_000, 2_000, 15, 10),
@@ -88,29 +88,30 @@ impl CommitProfile {
         let window = settings.wal_commit == WalCommit::Window;
         let flush_wait =
             (!settings.log_flush_interval.is_zero()).then_some(settings.log_flush_interval);
-        CommitProfile {
-            max_queued: queue,
-            max_batches: batch,
-            max_bytes: megabytes * 1_000_000,
+        GroupCommitLimits {
+            max_queued_batches: queue,
+            max_commit_batches: batch,
+            max_commit_bytes: megabytes * 1_000_000,
             linger: window.then_some(wait),
-            flush_records: settings.log_flush_messages,
-            flush_interval: flush_wait,
+            fsync_after_records: settings.log_flush_messages,
+            fsync_interval: flush_wait,
         }
     }
 
     /// Whether appends must wait because the queue holds the bytes of two full commits.
-    fn needs_backpressure(&self, state: &State) -> bool {
-        state.queued_bytes >= 2 * self.max_bytes
+    fn needs_backpressure(&self, state: &LogState) -> bool {
+        state.queued_bytes >= 2 * self.max_commit_bytes
     }
 
     /// Whether the queue holds enough for a full commit.
-    pub(crate) fn is_full(&self, state: &State) -> bool {
-        state.queued as u64 >= self.max_batches || state.queued_bytes >= self.max_bytes
+    pub(crate) fn has_full_commit(&self, state: &LogState) -> bool {
+        state.queued_batch_count as u64 >= self.max_commit_batches
+            || state.queued_bytes >= self.max_commit_bytes
     }
 }
 
 /// The commit task's next action.
-enum Action {
+enum CommitTaskAction {
     Commit,
     Truncate,
     /// Waits for a wake-up, or until the given timeout.
@@ -119,66 +120,81 @@ enum Action {
 }
 
 /// Commits until the log is closed or fails.
-pub(crate) async fn run(inner: Arc<Inner>, mut writer: Writer) {
-    while let Some(outcome) = inner.step(&mut writer).await {
+pub(crate) async fn run_commit_task(inner: Arc<LogShared>, mut writer: LogWriter) {
+    while let Some(outcome) = inner.step_commit_task(&mut writer).await {
         if let Err(error) = outcome {
-            inner.fail(&error);
+            inner.mark_failed(&error);
             break;
         }
-        inner.drained.notify_waiters();
+        inner.queue_drained.notify_waiters();
     }
-    inner.drained.notify_waiters();
+    inner.queue_drained.notify_waiters();
 }
 
-impl Inner {
-    fn next_action(&self) -> Action {
-        let state = self.state();
+impl LogShared {
+    fn next_commit_action(&self) -> CommitTaskAction {
+        let state = self.lock_state();
         if state.pending_truncation.is_some() {
-            return Action::Truncate;
+            return CommitTaskAction::Truncate;
         }
         // A closed log does not wait for an operator to free disk space.
-        if state.queued == 0 || (state.closed && state.disk_full) {
-            return if state.closed { Action::Exit } else { Action::Wait(None) };
+        if state.queued_batch_count == 0 || (state.closed && state.disk_full) {
+            return if state.closed {
+                CommitTaskAction::Exit
+            } else {
+                CommitTaskAction::Wait(None)
+            };
         }
-        let Some(wait) = self.profile.linger else { return Action::Commit };
+        let Some(wait) = self.commit_limits.linger else { return CommitTaskAction::Commit };
         let waited = self.host.now().since(state.queued_since);
         match wait.checked_sub(waited) {
-            Some(left) if !left.is_zero() && !state.closed && !self.profile.is_full(&state) => {
-                Action::Wait(Some(left))
+            Some(left)
+                if !left.is_zero()
+                    && !state.closed
+                    && !self.commit_limits.has_full_commit(&state) =>
+            {
+                CommitTaskAction::Wait(Some(left))
             }
-            _ => Action::Commit,
+            _ => CommitTaskAction::Commit,
         }
     }
 
     /// Performs the commit task's next action, or waits for work. Returns `None` when the task
     /// should exit.
-    pub(crate) async fn step(&self, writer: &mut Writer) -> Option<io::Result<()>> {
-        let needs_marker = writer.needs_marker() && !self.plants.rests_unmarked;
-        match self.next_action() {
-            Action::Exit if self.unsynced.lock().records > 0 => Some(self.flush(writer).await),
-            Action::Exit if needs_marker => Some(self.write_marker(writer).await),
-            Action::Exit => None,
-            Action::Commit => Some(self.commit(writer).await),
-            Action::Truncate => Some(self.run_truncation(writer).await),
-            Action::Wait(None) if self.time_until_flush().is_some() => {
-                let left = self.time_until_flush().unwrap_or_default();
-                match self.host.clock().within(left, self.wake.notified()).await {
+    pub(crate) async fn step_commit_task(&self, writer: &mut LogWriter) -> Option<io::Result<()>> {
+        let needs_marker = writer.needs_marker() && !self.injected_bugs.rests_unmarked;
+        match self.next_commit_action() {
+            CommitTaskAction::Exit if self.unsynced.lock().count > 0 => {
+                Some(self.fsync_deferred(writer).await)
+            }
+            CommitTaskAction::Exit if needs_marker => Some(self.write_marker(writer).await),
+            CommitTaskAction::Exit => None,
+            CommitTaskAction::Commit => Some(self.commit_queued(writer).await),
+            CommitTaskAction::Truncate => Some(self.run_truncation(writer).await),
+            CommitTaskAction::Wait(None) if self.time_until_fsync().is_some() => {
+                let left = self.time_until_fsync().unwrap_or_default();
+                match self.host.clock().timeout(left, self.commit_wakeup.notified()).await {
                     Some(()) => Some(Ok(())),
-                    None => Some(self.flush(writer).await),
+                    None => Some(self.fsync_deferred(writer).await),
                 }
             }
-            Action::Wait(None) if needs_marker => {
-                match self.host.clock().within(IDLE_MARKER_DELAY, self.wake.notified()).await {
+            CommitTaskAction::Wait(None) if needs_marker => {
+                match self
+                    .host
+                    .clock()
+                    .timeout(IDLE_MARKER_DELAY, self.commit_wakeup.notified())
+                    .await
+                {
                     Some(()) => Some(Ok(())),
                     None => Some(self.write_marker(writer).await),
                 }
             }
-            Action::Wait(None) => {
-                self.wake.notified().await;
+            CommitTaskAction::Wait(None) => {
+                self.commit_wakeup.notified().await;
                 Some(Ok(()))
             }
-            Action::Wait(Some(left)) => {
-                let _ = self.host.clock().within(left, self.wake.notified()).await;
+            CommitTaskAction::Wait(Some(left)) => {
+                let _ = self.host.clock().timeout(left, self.commit_wakeup.notified()).await;
                 Some(Ok(()))
             }
         }
@@ -188,11 +204,11 @@ impl Inner {
     /// stopped, and the append then reports the error.
     pub(super) async fn wait_for_capacity(&self) {
         loop {
-            let drained = self.drained.notified();
+            let drained = self.queue_drained.notified();
             {
-                let state = self.state();
-                let can_progress = !state.disk_full && state.stop_reason().is_none();
-                if !can_progress || !self.profile.needs_backpressure(&state) {
+                let state = self.lock_state();
+                let can_progress = !state.disk_full && state.append_error_kind().is_none();
+                if !can_progress || !self.commit_limits.needs_backpressure(&state) {
                     return;
                 }
             }
@@ -202,130 +218,142 @@ impl Inner {
 
     /// Marks the log as failed. Nothing more is written, and tasks that wait for durability get an
     /// error.
-    pub(crate) fn fail(&self, error: &io::Error) {
-        let mut state = self.state();
-        state.failed = Some((error.kind(), error.to_string()));
-        let waiters = std::mem::take(&mut state.waiters);
+    pub(crate) fn mark_failed(&self, error: &io::Error) {
+        let mut state = self.lock_state();
+        state.failure = Some((error.kind(), error.to_string()));
+        let waiters = std::mem::take(&mut state.durability_waiters);
         let cut = state.pending_truncation.take();
         drop(state);
-        (self.on_progress)(Progress::Failed(error.kind()));
+        (self.on_notification)(LogNotification::Failed(error.kind()));
         drop((waiters, cut));
     }
 
     /// Appends a marker that records how much of the segment is durable.
-    pub(super) async fn write_marker(&self, writer: &mut Writer) -> io::Result<()> {
-        let end = self.state().written;
+    pub(super) async fn write_marker(&self, writer: &mut LogWriter) -> io::Result<()> {
+        let end = self.lock_state().written_offset;
         match writer.append_marker(end).await {
-            Err(error) if is_full(&error) => Ok(()),
+            Err(error) if is_disk_full(&error) => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
-                let mut state = self.state();
+                let mut state = self.lock_state();
                 let segment = state.segments.last_mut().expect("a segment is open");
-                segment.add_marker(self.index_interval);
+                segment.add_marker(self.index_interval_bytes);
                 Ok(())
             }
         }
     }
 
     /// Takes one commit's batches from the queue and persists them.
-    async fn commit(&self, writer: &mut Writer) -> io::Result<()> {
-        let guard = self.queue.lock().await;
-        let waiting = (self.state().queued as u64).min(self.profile.max_batches);
+    async fn commit_queued(&self, writer: &mut LogWriter) -> io::Result<()> {
+        let guard = self.queue_lock.lock().await;
+        let waiting = (self.lock_state().queued_batch_count as u64)
+            .min(self.commit_limits.max_commit_batches);
         self.thread.run(Work { kind: "queue_drain", bytes: waiting }, || ()).await;
-        let batches = self.state().take(self.profile.max_batches, self.profile.max_bytes);
+        let batches = self.lock_state().dequeue_for_commit(
+            self.commit_limits.max_commit_batches,
+            self.commit_limits.max_commit_bytes,
+        );
         drop(guard);
-        self.persist(writer, &batches).await.map(drop)
+        self.persist_batches(writer, &batches).await.map(drop)
     }
 
     /// Writes `batches` and fsyncs if due. Returns false if the disk is full and the log is closed
     /// or has a truncation pending.
-    pub(crate) async fn persist(&self, writer: &mut Writer, batches: &[Batch]) -> io::Result<bool> {
+    pub(crate) async fn persist_batches(
+        &self,
+        writer: &mut LogWriter,
+        batches: &[RecordBatch],
+    ) -> io::Result<bool> {
         let (Some(last), count) = (batches.last(), batches.len() as u64) else { return Ok(true) };
-        if !self.write(writer, batches).await? {
+        if !self.write_batches(writer, batches).await? {
             return Ok(false);
         }
-        let end = last.last() + 1;
-        if self.plants.acked_at_write {
+        let end = last.last_offset() + 1;
+        if self.injected_bugs.acked_at_write {
             self.advance_durable(end);
         }
-        let records = end - batches.first().map_or(end, Batch::first);
+        let records = end - batches.first().map_or(end, RecordBatch::first_offset);
         if self.record_write_and_check_fsync(u64::try_from(records).unwrap_or(0)) {
-            self.sync(writer, count).await?;
+            self.fsync(writer, count).await?;
         } else {
-            self.host.emit(BrokerEvent::Unsynced { place: self.place.clone(), end });
+            self.host.emit(BrokerEvent::Unsynced { place: self.partition_id.clone(), end });
         }
         self.advance_durable(end);
         Ok(true)
     }
 
-    async fn sync(&self, writer: &mut Writer, batches: u64) -> io::Result<()> {
-        *self.unsynced.lock() = Unsynced::default();
+    async fn fsync(&self, writer: &mut LogWriter, batches: u64) -> io::Result<()> {
+        *self.unsynced.lock() = UnsyncedRecords::default();
         writer.sync().await?;
-        let place = self.place.clone();
-        let end = self.state().written;
+        let place = self.partition_id.clone();
+        let end = self.lock_state().written_offset;
         self.host.emit(BrokerEvent::Synced { place, end, batches });
         Ok(())
     }
 
     /// Performs a deferred fsync.
-    async fn flush(&self, writer: &mut Writer) -> io::Result<()> {
-        self.sync(writer, 0).await
+    async fn fsync_deferred(&self, writer: &mut LogWriter) -> io::Result<()> {
+        self.fsync(writer, 0).await
     }
 
     /// Counts `records` newly written records and returns whether an fsync is due.
     fn record_write_and_check_fsync(&self, records: u64) -> bool {
-        let CommitProfile { flush_records: flush, flush_interval: flush_wait, .. } = self.profile;
+        let GroupCommitLimits { fsync_after_records: flush, fsync_interval: flush_wait, .. } =
+            self.commit_limits;
         if flush == 1 {
             return true;
         }
         let now = self.host.now();
         let mut unsynced = self.unsynced.lock();
-        unsynced.records += records;
-        let since = *unsynced.since.get_or_insert(now);
-        (flush > 0 && unsynced.records >= flush)
-            || flush_wait.is_some_and(|w| now.since(since) >= w)
+        unsynced.count += records;
+        let since = *unsynced.first_written_at.get_or_insert(now);
+        (flush > 0 && unsynced.count >= flush) || flush_wait.is_some_and(|w| now.since(since) >= w)
     }
 
     /// Returns the time until the next interval-based fsync, or `None` if none is pending.
-    fn time_until_flush(&self) -> Option<Duration> {
-        let interval = self.profile.flush_interval?;
-        let since = self.unsynced.lock().since?;
+    fn time_until_fsync(&self) -> Option<Duration> {
+        let interval = self.commit_limits.fsync_interval?;
+        let since = self.unsynced.lock().first_written_at?;
         Some(interval.saturating_sub(self.host.now().since(since)))
     }
 
     fn advance_durable(&self, end: i64) {
-        let mut state = self.state();
-        let before = state.durable;
+        let mut state = self.lock_state();
+        let before = state.durable_offset;
         state.advance_durable(end);
-        let durable = state.durable;
+        let durable = state.durable_offset;
         drop(state);
         if durable > before {
-            (self.on_progress)(Progress::Durable(durable));
+            (self.on_notification)(LogNotification::DurableBefore(durable));
         }
     }
 
     /// Writes `batches`, rolling segments as needed. Returns false if a close or truncation is
     /// requested while the disk is full. The unwritten batches are then requeued.
-    async fn write(&self, writer: &mut Writer, batches: &[Batch]) -> io::Result<bool> {
+    async fn write_batches(
+        &self,
+        writer: &mut LogWriter,
+        batches: &[RecordBatch],
+    ) -> io::Result<bool> {
         let mut rest = batches;
         while let Some(first) = rest.first() {
-            let roll = self.state().rolls.front().map(|(base, _)| *base);
-            let attempt = if roll == Some(first.first()) {
-                self.roll(writer, first.first()).await.map(|()| 0)
+            let roll = self.lock_state().pending_rolls.front().map(|(base, _)| *base);
+            let attempt = if roll == Some(first.first_offset()) {
+                self.roll_segment(writer, first.first_offset()).await.map(|()| 0)
             } else {
-                let upto =
-                    roll.map_or(rest.len(), |base| rest.partition_point(|b| b.first() < base));
+                let upto = roll
+                    .map_or(rest.len(), |base| rest.partition_point(|b| b.first_offset() < base));
                 let markers = writer.append(&rest[..upto]).await;
-                markers.map(|markers| self.record_written(&rest[..upto], &markers))
+                markers.map(|markers| self.index_written_batches(&rest[..upto], &markers))
             };
             match attempt {
                 Ok(count) => {
-                    if std::mem::take(&mut self.state().disk_full) {
-                        self.host.emit(BrokerEvent::LogRoom { place: self.place.clone() });
+                    if std::mem::take(&mut self.lock_state().disk_full) {
+                        self.host.emit(BrokerEvent::LogRoom { place: self.partition_id.clone() });
                     }
                     rest = &rest[count..];
                 }
-                Err(error) if is_full(&error) => {
+                Err(error) if is_disk_full(&error) => {
                     if !self.wait_for_disk_space(rest).await {
                         return Ok(false);
                     }
@@ -338,13 +366,13 @@ impl Inner {
 
     /// Sleeps before retrying a write to a full disk. If the log is closed or has a truncation
     /// pending, requeues `rest` and returns false instead.
-    async fn wait_for_disk_space(&self, rest: &[Batch]) -> bool {
+    async fn wait_for_disk_space(&self, rest: &[RecordBatch]) -> bool {
         {
-            let mut state = self.state();
+            let mut state = self.lock_state();
             if !std::mem::replace(&mut state.disk_full, true) {
-                self.host.emit(BrokerEvent::LogFull { place: self.place.clone() });
+                self.host.emit(BrokerEvent::LogFull { place: self.partition_id.clone() });
             }
-            self.drained.notify_waiters();
+            self.queue_drained.notify_waiters();
             if state.closed || state.pending_truncation.is_some() {
                 state.requeue(rest);
                 return false;
@@ -355,39 +383,40 @@ impl Inner {
     }
 
     /// Closes the active segment and starts a new one at `base`.
-    async fn roll(&self, writer: &mut Writer, base: i64) -> io::Result<()> {
-        if writer.active.is_some() {
+    async fn roll_segment(&self, writer: &mut LogWriter, base: i64) -> io::Result<()> {
+        if writer.active_segment.is_some() {
             let (from, index) = {
-                let state = self.state();
+                let state = self.lock_state();
                 let active =
                     state.segments.last().expect("the active segment is in the segment list");
-                let (_, producers) = state.rolls.front().expect("a segment roll is pending");
-                let epochs = state.epochs.within(active.base, active.end);
-                (active.base, active.encode(epochs, producers))
+                let (_, producers) =
+                    state.pending_rolls.front().expect("a segment roll is pending");
+                let epochs = state.epochs.starting_in_range(active.base_offset, active.end_offset);
+                (active.base_offset, active.encode(epochs, producers))
             };
             writer.close_segment(from, index).await?;
         }
         let segment = writer.create_segment(base).await?;
-        let mut state = self.state();
+        let mut state = self.lock_state();
         state.segments.push(segment);
-        state.rolls.pop_front();
+        state.pending_rolls.pop_front();
         Ok(())
     }
 
     /// Updates the index after a write and returns the number of batches. `markers` holds the
     /// indices of the batches that a marker precedes.
-    fn record_written(&self, batches: &[Batch], markers: &[usize]) -> usize {
-        let mut state = self.state();
+    fn index_written_batches(&self, batches: &[RecordBatch], markers: &[usize]) -> usize {
+        let mut state = self.lock_state();
         let mut markers = markers.iter().peekable();
         let segment = state.segments.last_mut().expect("a segment is open");
         for (i, batch) in batches.iter().enumerate() {
             if markers.next_if_eq(&&i).is_some() {
-                segment.add_marker(self.index_interval);
+                segment.add_marker(self.index_interval_bytes);
             }
             segment.add_batch(batch);
         }
-        let end = segment.end;
-        state.written = end;
+        let end = segment.end_offset;
+        state.written_offset = end;
         state.trim_cache();
         self.unlock_and_evict(state);
         batches.len()

@@ -36,51 +36,51 @@ use host::{Host, Mutex, Task, Thread, Work};
 use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, oneshot};
 
-use crate::batch::{Batch, Limits};
-use crate::config::{Backpressure, Own};
+use crate::batch::{RecordBatch, SizeLimits};
+use crate::config::{Backpressure, BrokerSettings};
 use crate::event::BrokerEvent;
-use crate::hot_log::HotLog;
+use crate::hot_log::HotPathLogger;
 use crate::place::PartitionId;
-use crate::rules::Plants;
-use commit::{CommitProfile, Unsynced};
-pub(crate) use policy::{ClosedSegment, Policy};
-use producers::{Admission, Producers};
+use crate::rules::InjectedBugs;
+use commit::{GroupCommitLimits, UnsyncedRecords};
+pub(crate) use policy::{ClosedSegment, LogPolicy};
+use producers::{ProducerTable, SequenceCheck};
 pub(crate) use recent::CacheBudget;
 use recent::Evictable;
-use state::State;
-use truncate::Truncation;
-use writer::Writer;
+use state::LogState;
+use truncate::TruncationRequest;
+use writer::LogWriter;
 
 /// A notification from a log, sent after each commit, on failure and on a policy change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum LogNotification {
     /// All records before this offset are durable.
-    Durable(i64),
+    DurableBefore(i64),
     /// A write or fsync failed. No further records will become durable.
     Failed(ErrorKind),
     /// The log has a new retention policy that may delete segments.
     RetentionEnabled,
 }
 
-/// The callback that receives a log's [`Progress`]. It must not hold a strong reference to the log.
-pub(crate) type ProgressCallback = Arc<dyn Fn(Progress) + Send + Sync>;
+/// The callback that receives a log's [`LogNotification`]. It must not hold a strong reference to the log.
+pub(crate) type LogCallback = Arc<dyn Fn(LogNotification) + Send + Sync>;
 
 /// The offsets of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Appended {
+pub(crate) struct AppendedOffsets {
     /// The offset of the batch's first record.
     pub(crate) first: i64,
     /// The offset of the batch's last record.
     pub(crate) last: i64,
     /// Whether the batch duplicates one that was already in the log.
-    pub(crate) duplicate: bool,
+    pub(crate) is_duplicate: bool,
 }
 
 /// The reason that a batch was not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendError {
     /// Another task holds the queue lock.
-    QueueBusy,
+    QueueLockBusy,
     /// The queue has reached its maximum number of batches.
     QueueFull,
     /// The disk is full.
@@ -92,9 +92,9 @@ pub(crate) enum AppendError {
     /// The producer is fenced by a later producer epoch.
     InvalidProducerEpoch,
     /// The log has records from a later leader epoch.
-    StaleEpoch,
+    StaleLeaderEpoch,
     /// The log has failed or is closed.
-    Failed(ErrorKind),
+    LogStopped(ErrorKind),
 }
 
 impl AppendError {
@@ -102,10 +102,10 @@ impl AppendError {
     /// clients retry.
     pub(crate) fn code_and_reason(self) -> (ResponseError, &'static str) {
         match self {
-            AppendError::QueueBusy => (ResponseError::KafkaStorageError, "queue_busy"),
+            AppendError::QueueLockBusy => (ResponseError::KafkaStorageError, "queue_busy"),
             AppendError::QueueFull => (ResponseError::KafkaStorageError, "queue_full"),
             AppendError::DiskFull => (ResponseError::KafkaStorageError, "no_room"),
-            AppendError::Failed(_) => (ResponseError::KafkaStorageError, "log_failed"),
+            AppendError::LogStopped(_) => (ResponseError::KafkaStorageError, "log_failed"),
             AppendError::OutOfOrderSequence => {
                 (ResponseError::OutOfOrderSequenceNumber, "out_of_order_sequence")
             }
@@ -113,46 +113,46 @@ impl AppendError {
             AppendError::InvalidProducerEpoch => {
                 (ResponseError::InvalidProducerEpoch, "invalid_producer_epoch")
             }
-            AppendError::StaleEpoch => (ResponseError::NotLeaderOrFollower, "stale_epoch"),
+            AppendError::StaleLeaderEpoch => (ResponseError::NotLeaderOrFollower, "stale_epoch"),
         }
     }
 }
 
 /// The log of a partition. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Log {
-    inner: Arc<Inner>,
+pub(crate) struct PartitionLog {
+    inner: Arc<LogShared>,
 }
 
 /// The state shared by a log's handles and its commit task.
-struct Inner {
+struct LogShared {
     host: Host,
     thread: Thread,
-    place: PartitionId,
-    hot: HotLog,
-    on_progress: ProgressCallback,
-    profile: CommitProfile,
+    partition_id: PartitionId,
+    hot_path_logger: HotPathLogger,
+    on_notification: LogCallback,
+    commit_limits: GroupCommitLimits,
     /// Records that are written but not yet fsynced, if the settings allow deferred fsyncs.
-    unsynced: Mutex<Unsynced>,
+    unsynced: Mutex<UnsyncedRecords>,
     /// The number of bytes between entries of a segment's index.
-    index_interval: u64,
-    limits: Limits,
-    rejects_if_locked: bool,
-    plants: Plants,
+    index_interval_bytes: u64,
+    batch_limits: SizeLimits,
+    rejects_if_queue_locked: bool,
+    injected_bugs: InjectedBugs,
     /// The queue lock. It guards no data and only models the time for which it is held.
-    queue: tokio::sync::Mutex<()>,
+    queue_lock: tokio::sync::Mutex<()>,
     /// Wakes the commit task when it has work.
-    wake: Notify,
+    commit_wakeup: Notify,
     /// Notified when the queue shrinks or can no longer make progress.
-    drained: Notify,
+    queue_drained: Notify,
     /// Held while deleting or truncating segments.
     segments_lock: tokio::sync::Mutex<()>,
-    state: Mutex<State>,
+    state: Mutex<LogState>,
     commit_task: Mutex<Option<Task>>,
 }
 
-impl Inner {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl LogShared {
+    fn lock_state(&self) -> MutexGuard<'_, LogState> {
         self.state.lock()
     }
 
@@ -160,44 +160,50 @@ impl Inner {
     async fn open(
         host: &Host,
         place: &PartitionId,
-        settings: &Own,
-        hot: &HotLog,
-        on_progress: ProgressCallback,
-    ) -> io::Result<(Inner, Writer)> {
-        let plants = Plants::of(host);
+        settings: &BrokerSettings,
+        hot: &HotPathLogger,
+        on_notification: LogCallback,
+    ) -> io::Result<(LogShared, LogWriter)> {
+        let injected_bugs = InjectedBugs::of(host);
         let thread = host.thread("log");
-        let salts = host.rng("log_salt", u64::from(segment::partition_crc(place)));
+        let salts = host.rng("log_salt", u64::from(segment::partition_name_crc(place)));
         let writer_config = (settings.index_interval.0, salts);
-        let producers = Producers::new(settings.max_producers, plants);
+        let producers = ProducerTable::new(settings.max_producers, injected_bugs);
         let found =
-            recover::recover(&host.disk(), &thread, place, writer_config, producers).await?;
-        let recover::Recovered { writer, mut start, segments, replay, torn } = found;
-        let claim = host.memory().claim("log_recent", 0).ok();
-        if plants.deleted_comes_back {
-            start.first = start.base;
+            recover::recover_log(&host.disk(), &thread, place, writer_config, producers).await?;
+        let recover::RecoveredLog {
+            writer,
+            mut start_checkpoint,
+            segments,
+            replay,
+            torn_bytes: torn,
+        } = found;
+        let claim = host.memory().reserve("log_recent", 0).ok();
+        if injected_bugs.deleted_comes_back {
+            start_checkpoint.start_offset = start_checkpoint.first_segment_base;
         }
-        let state = State::new(start, segments, replay.epochs, replay.producers);
+        let state = LogState::new(start_checkpoint, segments, replay.epochs, replay.producers);
         let mut state = state.with_reservation(claim);
-        state.policy = Policy::of(settings);
+        state.policy = LogPolicy::from_settings(settings);
         let place = place.clone();
-        let start = state.start;
-        let end = state.end;
+        let start = state.start_offset;
+        let end = state.end_offset;
         host.emit(BrokerEvent::LogOpened { place, start, end, torn, read: replay.batches_read });
-        let inner = Inner {
+        let inner = LogShared {
             host: host.clone(),
             thread,
-            place: writer.place.clone(),
-            hot: hot.clone(),
-            on_progress,
-            profile: CommitProfile::of(settings),
+            partition_id: writer.partition_id.clone(),
+            hot_path_logger: hot.clone(),
+            on_notification,
+            commit_limits: GroupCommitLimits::from_settings(settings),
             unsynced: Mutex::default(),
-            index_interval: settings.index_interval.0,
-            limits: Limits::of(settings),
-            rejects_if_locked: settings.backpressure == Backpressure::TryLock,
-            plants,
-            queue: tokio::sync::Mutex::new(()),
-            wake: Notify::new(),
-            drained: Notify::new(),
+            index_interval_bytes: settings.index_interval.0,
+            batch_limits: SizeLimits::from_settings(settings),
+            rejects_if_queue_locked: settings.backpressure == Backpressure::TryLock,
+            injected_bugs,
+            queue_lock: tokio::sync::Mutex::new(()),
+            commit_wakeup: Notify::new(),
+            queue_drained: Notify::new(),
             segments_lock: tokio::sync::Mutex::new(()),
             state: Mutex::new(state),
             commit_task: Mutex::new(None),
@@ -207,7 +213,7 @@ impl Inner {
 
     /// Releases the state lock after an append. If the batch cache is over budget, evicts from the
     /// logs that cache the most.
-    fn unlock_and_evict(&self, mut state: MutexGuard<'_, State>) {
+    fn unlock_and_evict(&self, mut state: MutexGuard<'_, LogState>) {
         let full_cache = state.take_exceeded_budget();
         drop(state);
         if let Some(recent) = full_cache {
@@ -216,86 +222,98 @@ impl Inner {
     }
 
     /// Charges the CPU time spent holding the queue lock.
-    async fn charge_queue_hold(&self, thread: &Thread, bytes: u64) {
+    async fn charge_queue_lock_cpu(&self, thread: &Thread, bytes: u64) {
         thread.run(Work { kind: "queue_hold", bytes }, || ()).await;
-        let end = self.state().end;
-        if let Some(line) = self.hot.log_under_lock(&self.place, end, bytes) {
+        let end = self.lock_state().end_offset;
+        if let Some(line) = self.hot_path_logger.log_under_lock(&self.partition_id, end, bytes) {
             thread.run(line, || ()).await;
         }
     }
 
     /// Queues a batch whose offsets and leader epoch are already assigned.
-    fn push(&self, state: &mut State, batch: &Batch, leads: bool) {
+    fn push_batch(&self, state: &mut LogState, batch: &RecordBatch, leads: bool) {
         let clock = self.host.clock();
-        state.push(batch, || clock.now());
-        if leads || !self.plants.producers_not_rebuilt {
-            state.producers.record(batch);
+        state.enqueue_batch(batch, || clock.now());
+        if leads || !self.injected_bugs.producers_not_rebuilt {
+            state.producers.record_batch(batch);
         }
         let header = batch.header();
         self.host.emit(BrokerEvent::Appended {
-            place: self.place.clone(),
+            place: self.partition_id.clone(),
             epoch: header.leader_epoch,
-            first: batch.first(),
-            last: batch.last(),
+            first: batch.first_offset(),
+            last: batch.last_offset(),
             crc: header.crc,
-            producer: header.producer,
+            producer: header.producer_id,
             producer_epoch: header.producer_epoch,
-            sequence: header.sequence,
+            sequence: header.base_sequence,
             leads,
         });
     }
 
     /// Validates a producer's batch on the leader, assigns its offsets and queues it.
-    fn enqueue(&self, epoch: i32, batch: &Batch) -> Result<Appended, AppendError> {
-        let mut state = self.state();
-        if let Some(failure) = state.stop_reason() {
-            return Err(AppendError::Failed(failure));
+    fn validate_and_enqueue(
+        &self,
+        epoch: i32,
+        batch: &RecordBatch,
+    ) -> Result<AppendedOffsets, AppendError> {
+        let mut state = self.lock_state();
+        if let Some(failure) = state.append_error_kind() {
+            return Err(AppendError::LogStopped(failure));
         }
-        if epoch < state.epochs.last() {
-            return Err(AppendError::StaleEpoch);
+        if epoch < state.epochs.latest_epoch() {
+            return Err(AppendError::StaleLeaderEpoch);
         }
-        if let Admission::Duplicate(first, last) = state.producers.admit(batch.header())? {
-            return Ok(Appended { first, last, duplicate: true });
+        if let SequenceCheck::Duplicate(first, last) =
+            state.producers.check_sequence(batch.header())?
+        {
+            return Ok(AppendedOffsets { first, last, is_duplicate: true });
         }
         if state.disk_full {
             return Err(AppendError::DiskFull);
         }
-        if state.queued as u64 >= self.profile.max_queued {
+        if state.queued_batch_count as u64 >= self.commit_limits.max_queued_batches {
             return Err(AppendError::QueueFull);
         }
-        let batch = batch.stamped(state.end, epoch);
-        self.push(&mut state, &batch, true);
+        let batch = batch.with_offset_and_epoch(state.end_offset, epoch);
+        self.push_batch(&mut state, &batch, true);
         self.wake_committer(&state);
         self.unlock_and_evict(state);
-        Ok(Appended { first: batch.first(), last: batch.last(), duplicate: false })
+        Ok(AppendedOffsets {
+            first: batch.first_offset(),
+            last: batch.last_offset(),
+            is_duplicate: false,
+        })
     }
 
     /// Wakes the commit task if the queue just became non-empty or holds a full commit. The task
     /// also checks the queue after each commit.
-    fn wake_committer(&self, state: &State) {
-        if state.queued == 1 || self.profile.is_full(state) {
-            self.wake.notify_one();
+    fn wake_committer(&self, state: &LogState) {
+        if state.queued_batch_count == 1 || self.commit_limits.has_full_commit(state) {
+            self.commit_wakeup.notify_one();
         }
     }
 
-    fn error(&self, state: &State) -> io::Error {
-        match &state.failed {
-            Some((kind, why)) => io::Error::new(*kind, format!("the log of {}: {why}", self.place)),
+    fn stopped_error(&self, state: &LogState) -> io::Error {
+        match &state.failure {
+            Some((kind, why)) => {
+                io::Error::new(*kind, format!("the log of {}: {why}", self.partition_id))
+            }
             None => io::Error::new(
                 ErrorKind::BrokenPipe,
-                format!("the log of {} is closed", self.place),
+                format!("the log of {} is closed", self.partition_id),
             ),
         }
     }
 }
 
-impl Evictable for Inner {
+impl Evictable for LogShared {
     fn evict(&self, bytes: u64) {
-        self.state().evict(bytes);
+        self.lock_state().evict_cached_bytes(bytes);
     }
 }
 
-impl Log {
+impl PartitionLog {
     /// Opens a partition's log on the `log` thread and starts its commit task. The log caches
     /// recent batches within the broker-wide budget `recent`. `on_progress` must not hold a strong
     /// reference to the log.
@@ -305,10 +323,10 @@ impl Log {
     pub(crate) async fn open(
         host: &Host,
         place: &PartitionId,
-        settings: &Own,
-        (hot, recent): (&HotLog, &CacheBudget),
-        on_progress: ProgressCallback,
-    ) -> io::Result<Log> {
+        settings: &BrokerSettings,
+        (hot, recent): (&HotPathLogger, &CacheBudget),
+        on_progress: LogCallback,
+    ) -> io::Result<PartitionLog> {
         let (tx, rx) = oneshot::channel();
         let thread = host.thread("log");
         let host = host.clone();
@@ -316,63 +334,66 @@ impl Log {
         let settings = settings.clone();
         let hot = hot.clone();
         thread.spawn("log_open", async move {
-            let _ = tx.send(Inner::open(&host, &place, &settings, &hot, on_progress).await);
+            let _ = tx.send(LogShared::open(&host, &place, &settings, &hot, on_progress).await);
         });
         let gone = |_| Err(io::Error::other("the log was not opened"));
         let (inner, writer) = rx.await.unwrap_or_else(gone)?;
         let inner = Arc::new(inner);
         let holder = Arc::downgrade(&inner);
-        inner.state().set_cache_usage(recent.register(holder));
-        let task = thread.spawn("log_commit", commit::run(inner.clone(), writer));
+        inner.lock_state().set_cache_usage(recent.register_log(holder));
+        let task = thread.spawn("log_commit", commit::run_commit_task(inner.clone(), writer));
         *inner.commit_task.lock() = Some(task);
-        Ok(Log { inner })
+        Ok(PartitionLog { inner })
     }
 
     /// Sets the log's retention and segment policy.
-    pub(crate) fn set_policy(&self, policy: Policy) {
-        self.inner.state().policy = policy;
-        if policy.deletes() {
-            (self.inner.on_progress)(Progress::RetentionEnabled);
+    pub(crate) fn set_policy(&self, policy: LogPolicy) {
+        self.inner.lock_state().policy = policy;
+        if policy.has_retention_limit() {
+            (self.inner.on_notification)(LogNotification::RetentionEnabled);
         }
     }
 
     /// The log's retention and segment policy.
-    pub(crate) fn policy(&self) -> Policy {
-        self.inner.state().policy
+    pub(crate) fn policy(&self) -> LogPolicy {
+        self.inner.lock_state().policy
     }
 
     /// The log end offset: one past the last record, durable or not.
-    pub(crate) fn end(&self) -> i64 {
-        self.inner.state().end
+    pub(crate) fn end_offset(&self) -> i64 {
+        self.inner.lock_state().end_offset
     }
 
     /// The offset after the last durable record.
-    pub(crate) fn durable(&self) -> i64 {
-        self.inner.state().durable
+    pub(crate) fn durable_end_offset(&self) -> i64 {
+        self.inner.lock_state().durable_offset
     }
 
     /// Returns the leader epoch of the record at `offset`, or -1 if there is no such record.
     pub(crate) fn epoch_at(&self, offset: i64) -> i32 {
-        let state = self.inner.state();
-        if offset < state.end { state.epochs.at(offset) } else { -1 }
+        let state = self.inner.lock_state();
+        if offset < state.end_offset { state.epochs.epoch_at(offset) } else { -1 }
     }
 
     /// Returns the largest leader epoch up to `epoch` that has records, and the offset after its
     /// last record. If there is none, returns `epoch` and the log's first offset.
     pub(crate) fn end_of_epoch(&self, epoch: i32) -> (i32, i64) {
-        let state = self.inner.state();
-        state.epochs.end_of(epoch, state.base, state.end)
+        let state = self.inner.lock_state();
+        state.epochs.end_offset_for(epoch, state.first_segment_base, state.end_offset)
     }
 
     /// Returns the error that made the log fail, if any.
     pub(crate) fn failure(&self) -> Option<io::Error> {
-        let state = self.inner.state();
-        state.failed.is_some().then(|| self.inner.error(&state))
+        let state = self.inner.lock_state();
+        state.failure.is_some().then(|| self.inner.stopped_error(&state))
     }
 
     /// Returns the number of queued batches and the queue's capacity.
-    pub(crate) fn queue_fill(&self) -> (u64, u64) {
-        (self.inner.state().queued as u64, self.inner.profile.max_queued)
+    pub(crate) fn queue_len_and_capacity(&self) -> (u64, u64) {
+        (
+            self.inner.lock_state().queued_batch_count as u64,
+            self.inner.commit_limits.max_queued_batches,
+        )
     }
 
     /// Waits until the queue can accept more bytes.
@@ -385,19 +406,19 @@ impl Log {
     ///
     /// # Errors
     /// The reason that the batch was rejected. The log is then unchanged.
-    pub(crate) async fn append(
+    pub(crate) async fn append_as_leader(
         &self,
         thread: &Thread,
         epoch: i32,
-        batch: Batch,
-    ) -> Result<Appended, AppendError> {
+        batch: RecordBatch,
+    ) -> Result<AppendedOffsets, AppendError> {
         let inner = &self.inner;
-        let guard = match inner.rejects_if_locked {
-            true => inner.queue.try_lock().map_err(|_| AppendError::QueueBusy)?,
-            false => inner.queue.lock().await,
+        let guard = match inner.rejects_if_queue_locked {
+            true => inner.queue_lock.try_lock().map_err(|_| AppendError::QueueLockBusy)?,
+            false => inner.queue_lock.lock().await,
         };
-        inner.charge_queue_hold(thread, batch.len()).await;
-        let outcome = inner.enqueue(epoch, &batch);
+        inner.charge_queue_lock_cpu(thread, batch.len()).await;
+        let outcome = inner.validate_and_enqueue(epoch, &batch);
         drop(guard);
         outcome
     }
@@ -408,26 +429,26 @@ impl Log {
     /// # Errors
     /// `InvalidInput` if a batch is not contiguous or has an earlier leader epoch. Also fails if
     /// the log has failed or is closed.
-    pub(crate) async fn append_replica(
+    pub(crate) async fn append_as_follower(
         &self,
         thread: &Thread,
-        batches: Vec<Batch>,
+        batches: Vec<RecordBatch>,
     ) -> io::Result<()> {
         let inner = &self.inner;
-        let _held = inner.queue.lock().await;
-        inner.charge_queue_hold(thread, batches.iter().map(Batch::len).sum()).await;
-        let mut state = inner.state();
-        if state.stop_reason().is_some() {
-            return Err(inner.error(&state));
+        let _held = inner.queue_lock.lock().await;
+        inner.charge_queue_lock_cpu(thread, batches.iter().map(RecordBatch::len).sum()).await;
+        let mut state = inner.lock_state();
+        if state.append_error_kind().is_some() {
+            return Err(inner.stopped_error(&state));
         }
         for batch in &batches {
-            let end = state.end;
-            let epoch = state.epochs.last();
-            if batch.first() != end || batch.header().leader_epoch < epoch {
+            let end = state.end_offset;
+            let epoch = state.epochs.latest_epoch();
+            if batch.first_offset() != end || batch.header().leader_epoch < epoch {
                 let text = format!("{batch:?} does not follow {end} of epoch {epoch}");
                 return Err(io::Error::new(ErrorKind::InvalidInput, text));
             }
-            inner.push(&mut state, batch, false);
+            inner.push_batch(&mut state, batch, false);
             inner.wake_committer(&state);
         }
         inner.unlock_and_evict(state);
@@ -441,61 +462,66 @@ impl Log {
     /// closed.
     pub(crate) async fn wait_durable(&self, end: i64) -> io::Result<()> {
         let waiter = {
-            let mut state = self.inner.state();
-            if state.durable >= end {
+            let mut state = self.inner.lock_state();
+            if state.durable_offset >= end {
                 return Ok(());
             }
-            if state.stop_reason().is_some() {
-                return Err(self.inner.error(&state));
+            if state.append_error_kind().is_some() {
+                return Err(self.inner.stopped_error(&state));
             }
             let (tx, rx) = oneshot::channel();
-            state.waiters.push((end, tx));
+            state.durability_waiters.push((end, tx));
             rx
         };
         if waiter.await.is_ok() {
             return Ok(());
         }
-        let state = self.inner.state();
-        match state.stop_reason() {
-            Some(_) => Err(self.inner.error(&state)),
+        let state = self.inner.lock_state();
+        match state.append_error_kind() {
+            Some(_) => Err(self.inner.stopped_error(&state)),
             None => Err(io::Error::new(ErrorKind::NotFound, format!("the log ends before {end}"))),
         }
     }
 
     /// Truncates the log to `end`, or to the start of the batch that contains `end`. Returns the
     /// new log end offset, and all records before it are then durable. Must not run concurrently
-    /// with `append`.
+    /// with `append_as_leader`.
     ///
     /// # Errors
     /// If the log has failed or is closed.
     pub(crate) async fn truncate(&self, end: i64) -> io::Result<i64> {
-        self.request_truncation(|done| Truncation { to: end, reset: false, done }).await
+        self.request_truncation(|result_sender| TruncationRequest {
+            new_end_offset: end,
+            discards_whole_log: false,
+            result_sender,
+        })
+        .await
     }
 
     async fn request_truncation(
         &self,
-        cut: impl FnOnce(oneshot::Sender<io::Result<i64>>) -> Truncation,
+        cut: impl FnOnce(oneshot::Sender<io::Result<i64>>) -> TruncationRequest,
     ) -> io::Result<i64> {
         let done = {
-            let mut state = self.inner.state();
-            if state.stop_reason().is_some() {
-                return Err(self.inner.error(&state));
+            let mut state = self.inner.lock_state();
+            if state.append_error_kind().is_some() {
+                return Err(self.inner.stopped_error(&state));
             }
             let (tx, rx) = oneshot::channel();
             state.pending_truncation = Some(cut(tx));
             rx
         };
-        self.inner.wake.notify_one();
+        self.inner.commit_wakeup.notify_one();
         match done.await {
             Ok(outcome) => outcome,
-            Err(_) => Err(self.inner.error(&self.inner.state())),
+            Err(_) => Err(self.inner.stopped_error(&self.inner.lock_state())),
         }
     }
 
     /// Stops accepting appends. Returns when the queued batches are durable or cannot be written.
     pub(crate) async fn close(&self) {
-        self.inner.state().closed = true;
-        self.inner.wake.notify_one();
+        self.inner.lock_state().closed = true;
+        self.inner.commit_wakeup.notify_one();
         let task = self.inner.commit_task.lock().take();
         if let Some(task) = task {
             task.join().await;

@@ -10,13 +10,13 @@
 
 use std::time::Duration;
 
-use crate::config::Own;
+use crate::config::BrokerSettings;
 
 /// The retention and segment settings for a topic's logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Policy {
+pub(crate) struct LogPolicy {
     /// The age at which a closed segment is deleted, or `None` for no age limit.
-    pub(crate) retention: Option<Duration>,
+    pub(crate) retention_age: Option<Duration>,
     /// The oldest segments are deleted as long as at least this many bytes remain. `None` means no
     /// size limit.
     pub(crate) retention_bytes: Option<u64>,
@@ -28,29 +28,29 @@ pub(crate) struct Policy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClosedSegment {
     /// The offset of the segment's first record.
-    pub(crate) base: i64,
+    pub(crate) base_offset: i64,
     /// The offset after the segment's last record.
-    pub(crate) end: i64,
+    pub(crate) end_offset: i64,
     /// The length of the segment file.
-    pub(crate) bytes: u64,
+    pub(crate) file_len: u64,
     /// The segment's random salt, which distinguishes it from an earlier segment with the same base
     /// offset.
     pub(crate) salt: u32,
 }
 
-impl Policy {
+impl LogPolicy {
     /// Returns the broker's default policy, for topics without overrides.
-    pub(crate) fn of(own: &Own) -> Policy {
-        Policy {
-            retention: Some(own.retention).filter(|age| !age.is_zero()),
+    pub(crate) fn from_settings(own: &BrokerSettings) -> LogPolicy {
+        LogPolicy {
+            retention_age: Some(own.retention).filter(|age| !age.is_zero()),
             retention_bytes: Some(own.retention_bytes.0).filter(|bytes| *bytes > 0),
             segment_bytes: own.segment.0,
         }
     }
 
     /// Whether the policy has an age or size limit.
-    pub(crate) fn deletes(&self) -> bool {
-        self.retention.is_some() || self.retention_bytes.is_some()
+    pub(crate) fn has_retention_limit(&self) -> bool {
+        self.retention_age.is_some() || self.retention_bytes.is_some()
     }
 
     /// Returns the new log start offset, or `None` if nothing is to be deleted. `closed` lists the
@@ -63,13 +63,13 @@ impl Policy {
     ) -> Option<i64> {
         let mut start = None;
         for (segment, age) in closed {
-            let expired = self.retention.is_some_and(|limit| *age >= limit);
-            let rest = bytes.saturating_sub(segment.bytes);
+            let expired = self.retention_age.is_some_and(|limit| *age >= limit);
+            let rest = bytes.saturating_sub(segment.file_len);
             let over_size = self.retention_bytes.is_some_and(|limit| rest >= limit);
-            if segment.end > delete_limit || !(expired || over_size) {
+            if segment.end_offset > delete_limit || !(expired || over_size) {
                 break;
             }
-            (start, bytes) = (Some(segment.end), rest);
+            (start, bytes) = (Some(segment.end_offset), rest);
         }
         start
     }
@@ -78,43 +78,59 @@ impl Policy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::own;
+    use crate::config::settings_with;
 
-    const NO_LIMIT: i64 = i64::MAX;
+    const NO_DELETE_LIMIT: i64 = i64::MAX;
 
-    fn policy(seconds: u64, bytes: u64) -> Policy {
+    fn retention_policy(seconds: u64, bytes: u64) -> LogPolicy {
         let age = format!("{seconds}s");
         let bytes = format!("{bytes}B");
-        Policy::of(&own(&[("retention", &age), ("retention_bytes", &bytes)]))
+        LogPolicy::from_settings(&settings_with(&[
+            ("retention", &age),
+            ("retention_bytes", &bytes),
+        ]))
     }
 
     /// Builds segments of ten records and 100 bytes each, with the given ages in seconds.
-    fn closed(ages: &[u64]) -> Vec<(ClosedSegment, Duration)> {
+    fn closed_segments_aged(ages: &[u64]) -> Vec<(ClosedSegment, Duration)> {
         let one = |(i, age): (usize, &u64)| {
-            let base = 10 * i as i64;
-            (ClosedSegment { base, end: base + 10, bytes: 100, salt: 0 }, Duration::from_secs(*age))
+            let base_offset = 10 * i as i64;
+            (
+                ClosedSegment { base_offset, end_offset: base_offset + 10, file_len: 100, salt: 0 },
+                Duration::from_secs(*age),
+            )
         };
         ages.iter().enumerate().map(one).collect()
     }
 
     #[test]
     fn default_policy_deletes_nothing() {
-        let policy = Policy::of(&Own::default());
-        assert!(!policy.deletes());
-        assert_eq!(policy.new_start_offset(&closed(&[u64::MAX / 2, 0]), u64::MAX, NO_LIMIT), None);
+        let policy = LogPolicy::from_settings(&BrokerSettings::default());
+        assert!(!policy.has_retention_limit());
+        assert_eq!(
+            policy.new_start_offset(
+                &closed_segments_aged(&[u64::MAX / 2, 0]),
+                u64::MAX,
+                NO_DELETE_LIMIT
+            ),
+            None
+        );
     }
 
     #[test]
     fn expired_segments_are_deleted_oldest_first() {
-        let policy = policy(60, 0);
-        assert_eq!(policy.new_start_offset(&closed(&[80, 60, 59, 90]), 500, NO_LIMIT), Some(20));
+        let policy = retention_policy(60, 0);
         assert_eq!(
-            policy.new_start_offset(&closed(&[10, 90]), 300, NO_LIMIT),
+            policy.new_start_offset(&closed_segments_aged(&[80, 60, 59, 90]), 500, NO_DELETE_LIMIT),
+            Some(20)
+        );
+        assert_eq!(
+            policy.new_start_offset(&closed_segments_aged(&[10, 90]), 300, NO_DELETE_LIMIT),
             None,
             "deletion never leaves a gap"
         );
         assert_eq!(
-            policy.new_start_offset(&closed(&[80, 60]), 300, 19),
+            policy.new_start_offset(&closed_segments_aged(&[80, 60]), 300, 19),
             Some(10),
             "unreplicated records are kept"
         );
@@ -122,10 +138,16 @@ mod tests {
 
     #[test]
     fn size_retention_keeps_at_least_the_limit() {
-        let policy = policy(0, 250);
+        let policy = retention_policy(0, 250);
         let ages = [0; 4];
-        assert_eq!(policy.new_start_offset(&closed(&ages), 450, NO_LIMIT), Some(20));
-        assert_eq!(policy.new_start_offset(&closed(&ages), 349, NO_LIMIT), None);
-        assert_eq!(policy.new_start_offset(&closed(&ages), 450, 9), None);
+        assert_eq!(
+            policy.new_start_offset(&closed_segments_aged(&ages), 450, NO_DELETE_LIMIT),
+            Some(20)
+        );
+        assert_eq!(
+            policy.new_start_offset(&closed_segments_aged(&ages), 349, NO_DELETE_LIMIT),
+            None
+        );
+        assert_eq!(policy.new_start_offset(&closed_segments_aged(&ages), 450, 9), None);
     }
 }

@@ -16,31 +16,31 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::AppendError;
-use crate::batch::{Batch, Header};
-use crate::rules::Plants;
+use crate::batch::{BatchHeader, RecordBatch};
+use crate::rules::InjectedBugs;
 
 /// The number of recent batches tracked per producer.
-const WINDOW: usize = 5;
+const MAX_TRACKED_BATCHES: usize = 5;
 
 /// The sequence numbers and offsets of a batch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct BatchMetadata {
-    sequence: i32,
-    count: i32,
-    first: i64,
-    last: i64,
+    base_sequence: i32,
+    record_count: i32,
+    first_offset: i64,
+    last_offset: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Producer {
+struct ProducerState {
     epoch: i16,
     /// The producer's most recent batches, oldest first. Never empty.
-    window: VecDeque<BatchMetadata>,
+    recent_batches: VecDeque<BatchMetadata>,
 }
 
 /// The result of the sequence check for an accepted batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
+pub(crate) enum SequenceCheck {
     /// The batch is new and must be appended.
     New,
     /// The batch is already in the log, with these first and last offsets.
@@ -49,29 +49,29 @@ pub(crate) enum Admission {
 
 /// The state of a partition's idempotent producers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Producers {
+pub(crate) struct ProducerTable {
     /// Whether untracked producers may have written before the start of the log.
-    pub(crate) incomplete: bool,
+    pub(crate) may_be_incomplete: bool,
     capacity: usize,
-    plants: Plants,
-    by_id: BTreeMap<i64, Producer>,
+    injected_bugs: InjectedBugs,
+    by_id: BTreeMap<i64, ProducerState>,
     /// Maps each producer's last written offset to its id, for eviction.
     by_last_offset: BTreeMap<i64, i64>,
 }
 
 /// Adds `count` to a sequence number. Sequence numbers wrap to 0 after 2^31 - 1.
-fn advance(sequence: i32, count: i32) -> i32 {
+fn advance_sequence(sequence: i32, count: i32) -> i32 {
     ((i64::from(sequence) + i64::from(count)) & i64::from(i32::MAX)) as i32
 }
 
-impl Producers {
+impl ProducerTable {
     /// Creates an empty table that tracks up to `limit` producers.
-    pub(crate) fn new(limit: u64, plants: Plants) -> Producers {
+    pub(crate) fn new(limit: u64, injected_bugs: InjectedBugs) -> ProducerTable {
         let limit = usize::try_from(limit.max(1)).unwrap_or(usize::MAX);
-        Producers {
-            incomplete: false,
+        ProducerTable {
+            may_be_incomplete: false,
             capacity: limit,
-            plants,
+            injected_bugs,
             by_id: BTreeMap::new(),
             by_last_offset: BTreeMap::new(),
         }
@@ -83,22 +83,25 @@ impl Producers {
     }
 
     /// Returns an empty table with the same configuration.
-    pub(crate) fn emptied(&self) -> Producers {
-        Producers { by_id: BTreeMap::new(), by_last_offset: BTreeMap::new(), ..*self }
+    pub(crate) fn empty_copy(&self) -> ProducerTable {
+        ProducerTable { by_id: BTreeMap::new(), by_last_offset: BTreeMap::new(), ..*self }
     }
 
     /// Checks a batch's producer epoch and sequence number, and classifies it as new or duplicate.
-    pub(crate) fn admit(&self, header: &Header) -> Result<Admission, AppendError> {
-        if header.producer < 0 {
-            return Ok(Admission::New);
+    pub(crate) fn check_sequence(
+        &self,
+        header: &BatchHeader,
+    ) -> Result<SequenceCheck, AppendError> {
+        if header.producer_id < 0 {
+            return Ok(SequenceCheck::New);
         }
-        let sequence = header.sequence;
-        let Some(known) = self.by_id.get(&header.producer) else {
+        let sequence = header.base_sequence;
+        let Some(known) = self.by_id.get(&header.producer_id) else {
             // A complete table that is not full has never evicted a producer.
             return match sequence {
-                0 => Ok(Admission::New),
-                _ if self.plants.producers_not_rebuilt => Ok(Admission::New),
-                _ if self.by_id.len() < self.capacity && !self.incomplete => {
+                0 => Ok(SequenceCheck::New),
+                _ if self.injected_bugs.producers_not_rebuilt => Ok(SequenceCheck::New),
+                _ if self.by_id.len() < self.capacity && !self.may_be_incomplete => {
                     Err(AppendError::OutOfOrderSequence)
                 }
                 _ => Err(AppendError::UnknownProducer),
@@ -109,39 +112,39 @@ impl Producers {
         }
         if header.producer_epoch > known.epoch {
             return match sequence {
-                0 => Ok(Admission::New),
+                0 => Ok(SequenceCheck::New),
                 _ => Err(AppendError::OutOfOrderSequence),
             };
         }
         let count = header.last_offset_delta + 1;
-        let same = |w: &&BatchMetadata| w.sequence == sequence && w.count == count;
-        if let Some(written) = known.window.iter().find(same) {
-            return Ok(Admission::Duplicate(written.first, written.last));
+        let same = |w: &&BatchMetadata| w.base_sequence == sequence && w.record_count == count;
+        if let Some(written) = known.recent_batches.iter().find(same) {
+            return Ok(SequenceCheck::Duplicate(written.first_offset, written.last_offset));
         }
-        let last = known.window.back().expect("a tracked producer has at least one batch");
-        let next = advance(last.sequence, last.count);
+        let last = known.recent_batches.back().expect("a tracked producer has at least one batch");
+        let next = advance_sequence(last.base_sequence, last.record_count);
         // Sequence numbers wrap, so one that is less than half the range behind is older.
         let ahead = sequence.wrapping_sub(next) & i32::MAX;
         match ahead {
-            0 => Ok(Admission::New),
-            _ if ahead >= 1 << 30 && self.plants.window_of_one => Ok(Admission::New),
+            0 => Ok(SequenceCheck::New),
+            _ if ahead >= 1 << 30 && self.injected_bugs.window_of_one => Ok(SequenceCheck::New),
             _ => Err(AppendError::OutOfOrderSequence),
         }
     }
 
     /// Records a batch that was appended to the log.
-    pub(crate) fn record(&mut self, batch: &Batch) {
+    pub(crate) fn record_batch(&mut self, batch: &RecordBatch) {
         let header = batch.header();
-        if header.producer < 0 {
+        if header.producer_id < 0 {
             return;
         }
         let written = BatchMetadata {
-            sequence: header.sequence,
-            count: header.last_offset_delta + 1,
-            first: batch.first(),
-            last: batch.last(),
+            base_sequence: header.base_sequence,
+            record_count: header.last_offset_delta + 1,
+            first_offset: batch.first_offset(),
+            last_offset: batch.last_offset(),
         };
-        self.put(header.producer, header.producer_epoch, written);
+        self.push_batch_metadata(header.producer_id, header.producer_epoch, written);
         if self.by_id.len() > self.capacity
             && let Some((_, oldest)) = self.by_last_offset.pop_first()
         {
@@ -149,21 +152,23 @@ impl Producers {
         }
     }
 
-    fn put(&mut self, id: i64, epoch: i16, written: BatchMetadata) {
-        let fresh = Producer { epoch, window: VecDeque::with_capacity(WINDOW) };
+    fn push_batch_metadata(&mut self, id: i64, epoch: i16, written: BatchMetadata) {
+        let fresh =
+            ProducerState { epoch, recent_batches: VecDeque::with_capacity(MAX_TRACKED_BATCHES) };
         let producer = self.by_id.entry(id).or_insert(fresh);
-        if let Some(last) = producer.window.back() {
-            self.by_last_offset.remove(&last.last);
+        if let Some(last) = producer.recent_batches.back() {
+            self.by_last_offset.remove(&last.last_offset);
         }
         if producer.epoch != epoch {
-            (producer.epoch, producer.window) = (epoch, VecDeque::with_capacity(WINDOW));
+            (producer.epoch, producer.recent_batches) =
+                (epoch, VecDeque::with_capacity(MAX_TRACKED_BATCHES));
         }
-        let limit = if self.plants.window_of_one { 1 } else { WINDOW };
-        while producer.window.len() >= limit {
-            producer.window.pop_front();
+        let limit = if self.injected_bugs.window_of_one { 1 } else { MAX_TRACKED_BATCHES };
+        while producer.recent_batches.len() >= limit {
+            producer.recent_batches.pop_front();
         }
-        producer.window.push_back(written);
-        self.by_last_offset.insert(written.last, id);
+        producer.recent_batches.push_back(written);
+        self.by_last_offset.insert(written.last_offset, id);
     }
 
     /// Encodes each producer's id, epoch, batch count and batches.
@@ -173,12 +178,12 @@ impl Producers {
         for (id, producer) in &self.by_id {
             out.extend_from_slice(&id.to_be_bytes());
             out.extend_from_slice(&producer.epoch.to_be_bytes());
-            out.push(producer.window.len() as u8);
-            for written in &producer.window {
-                out.extend_from_slice(&written.sequence.to_be_bytes());
-                out.extend_from_slice(&written.count.to_be_bytes());
-                out.extend_from_slice(&written.first.to_be_bytes());
-                out.extend_from_slice(&written.last.to_be_bytes());
+            out.push(producer.recent_batches.len() as u8);
+            for written in &producer.recent_batches {
+                out.extend_from_slice(&written.base_sequence.to_be_bytes());
+                out.extend_from_slice(&written.record_count.to_be_bytes());
+                out.extend_from_slice(&written.first_offset.to_be_bytes());
+                out.extend_from_slice(&written.last_offset.to_be_bytes());
             }
         }
         out
@@ -187,20 +192,24 @@ impl Producers {
     /// Replaces the table with one decoded from the front of `from`, as written by `encode`.
     pub(crate) fn decode(&mut self, from: &mut &[u8]) -> Option<()> {
         (self.by_id, self.by_last_offset) = (BTreeMap::new(), BTreeMap::new());
-        let count = u32::from_be_bytes(take(from)?);
+        let count = u32::from_be_bytes(take_array(from)?);
         for _ in 0..count {
-            let id = i64::from_be_bytes(take(from)?);
-            let epoch = i16::from_be_bytes(take(from)?);
-            let [batches] = take(from)?;
+            let id = i64::from_be_bytes(take_array(from)?);
+            let epoch = i16::from_be_bytes(take_array(from)?);
+            let [batches] = take_array(from)?;
             if batches == 0 {
                 return None;
             }
             for _ in 0..batches {
-                let sequence = i32::from_be_bytes(take(from)?);
-                let count = i32::from_be_bytes(take(from)?);
-                let first = i64::from_be_bytes(take(from)?);
-                let last = i64::from_be_bytes(take(from)?);
-                self.put(id, epoch, BatchMetadata { sequence, count, first, last });
+                let base_sequence = i32::from_be_bytes(take_array(from)?);
+                let record_count = i32::from_be_bytes(take_array(from)?);
+                let first_offset = i64::from_be_bytes(take_array(from)?);
+                let last_offset = i64::from_be_bytes(take_array(from)?);
+                self.push_batch_metadata(
+                    id,
+                    epoch,
+                    BatchMetadata { base_sequence, record_count, first_offset, last_offset },
+                );
             }
         }
         // The capacity may have been larger when the table was encoded.
@@ -213,7 +222,7 @@ impl Producers {
 }
 
 /// Removes and returns the first `N` bytes of `from`.
-pub(super) fn take<const N: usize>(from: &mut &[u8]) -> Option<[u8; N]> {
+pub(super) fn take_array<const N: usize>(from: &mut &[u8]) -> Option<[u8; N]> {
     let (taken, rest) = from.split_first_chunk::<N>()?;
     *from = rest;
     Some(*taken)

@@ -8,102 +8,105 @@ use std::io;
 
 use host::{File, OpenMode};
 
-use super::recover::{damaged, stamp_mismatch, unknown_format};
-use super::scan::{Scan, ScanItem};
-use super::segment::{Segment, index_file, log_file};
-use super::writer::remove;
-use super::{Inner, Log};
-use crate::batch::{Batch, first_since};
+use super::recover::{corrupt_segment_error, stamp_mismatch_error, unknown_frame_error};
+use super::scan::{SegmentScanItem, SegmentScanner};
+use super::segment::{Segment, index_path, segment_path};
+use super::writer::remove_if_exists;
+use super::{LogShared, PartitionLog};
+use crate::batch::{RecordBatch, find_record_by_timestamp};
 
 /// Extra bytes to read beyond the requested size, because a batch may start this far after its
 /// marker.
-const READ_SLACK: u64 = 64 << 10;
+const EXTRA_READ_BYTES: u64 = 64 << 10;
 
 /// The location of the requested batches.
 enum ReadSource {
     /// The requested offset was deleted.
     Deleted,
-    Memory(Vec<Batch>),
-    File(ReadPosition),
+    Memory(Vec<RecordBatch>),
+    File(SegmentReadPosition),
 }
 
 /// The position in a segment file at which a read starts.
-struct ReadPosition {
-    base: i64,
+struct SegmentReadPosition {
+    base_offset: i64,
     salt: u32,
     /// The length of the segment file.
-    bytes: u64,
-    at: u64,
+    file_len: u64,
+    file_position: u64,
     /// The offset of the first record after the marker at this position.
-    offset: i64,
+    record_offset: i64,
     /// The log's `truncation_seq` when this position was looked up.
     truncation_seq: u64,
 }
 
-impl Inner {
+impl LogShared {
     /// Returns the requested batches if they are cached, or else their position on disk.
-    fn find(&self, from: i64, before: i64, max: u64) -> ReadSource {
-        let state = self.state();
-        if from < state.base {
+    fn locate_batches(&self, from: i64, before: i64, max: u64) -> ReadSource {
+        let state = self.lock_state();
+        if from < state.first_segment_base {
             return ReadSource::Deleted;
         }
-        let before = before.min(state.end);
-        if from >= before || from >= state.recent_from() {
-            let skip = state.recent.partition_point(|batch| batch.last() < from);
+        let before = before.min(state.end_offset);
+        if from >= before || from >= state.first_cached_offset() {
+            let skip = state.cached_batches.partition_point(|batch| batch.last_offset() < from);
             let mut collector = BatchCollector::new(before, max);
-            let _ = state.recent.range(skip..).all(|batch| collector.add(batch));
+            let _ = state.cached_batches.range(skip..).all(|batch| collector.try_add(batch));
             return ReadSource::Memory(collector.batches);
         }
-        let after = state.segments.partition_point(|s| s.base <= from);
+        let after = state.segments.partition_point(|s| s.base_offset <= from);
         let found = &state.segments[after - 1];
-        let (offset, at) = found.seek(from);
-        let Segment { base, salt, bytes, .. } = *found;
-        ReadSource::File(ReadPosition {
-            base,
+        let (record_offset, file_position) = found.scan_start_for_offset(from);
+        let Segment { base_offset, salt, file_len, .. } = *found;
+        ReadSource::File(SegmentReadPosition {
+            base_offset,
             salt,
-            bytes,
-            at,
-            offset,
+            file_len,
+            file_position,
+            record_offset,
             truncation_seq: state.truncation_seq,
         })
     }
 
     /// Reads and verifies batches from a segment file.
-    async fn read_file(
+    async fn read_segment_file(
         &self,
         file: File,
-        position: &ReadPosition,
+        position: &SegmentReadPosition,
         (from, before): (i64, i64),
         max: u64,
-    ) -> io::Result<Vec<Batch>> {
-        let mut scan = Scan::new(file, position.salt, position.at, position.bytes)
-            .with_chunk_size(max.saturating_add(READ_SLACK));
+    ) -> io::Result<Vec<RecordBatch>> {
+        let mut scan =
+            SegmentScanner::new(file, position.salt, position.file_position, position.file_len)
+                .with_chunk_size(max.saturating_add(EXTRA_READ_BYTES));
         let mut collector = BatchCollector::new(before, max);
-        let mut next = position.offset;
+        let mut next = position.record_offset;
         loop {
             // Do not read a batch that would exceed the size limit.
             if scan.peek_batch_len().is_some_and(|length| !collector.fits(length)) {
                 break;
             }
-            let bad = |at, why| Err(damaged(&self.place, position.base, at, why));
+            let bad = |at, why| {
+                Err(corrupt_segment_error(&self.partition_id, position.base_offset, at, why))
+            };
             let at = scan.position();
-            match scan.next().await? {
-                ScanItem::Invalid(why) => return bad(at, why),
-                ScanItem::UnknownFormat => {
-                    return Err(unknown_format(&self.place, position.base, at));
+            match scan.next_item().await? {
+                SegmentScanItem::Invalid(why) => return bad(at, why),
+                SegmentScanItem::UnknownFormat => {
+                    return Err(unknown_frame_error(&self.partition_id, position.base_offset, at));
                 }
-                ScanItem::StampMismatch => {
-                    return Err(stamp_mismatch(&self.place, position.base, at));
+                SegmentScanItem::StampMismatch => {
+                    return Err(stamp_mismatch_error(&self.partition_id, position.base_offset, at));
                 }
-                ScanItem::End => break,
-                ScanItem::Marker(_) => {}
-                ScanItem::Batch(batch) => {
-                    let epoch = self.state().epochs.at(batch.first());
-                    if batch.first() != next || batch.header().leader_epoch != epoch {
+                SegmentScanItem::End => break,
+                SegmentScanItem::Marker(_) => {}
+                SegmentScanItem::Batch(batch) => {
+                    let epoch = self.lock_state().epochs.epoch_at(batch.first_offset());
+                    if batch.first_offset() != next || batch.header().leader_epoch != epoch {
                         return bad(at, "a batch has another offset or epoch");
                     }
-                    next = batch.last() + 1;
-                    if batch.last() >= from && !collector.add(&batch) {
+                    next = batch.last_offset() + 1;
+                    if batch.last_offset() >= from && !collector.try_add(&batch) {
                         break;
                     }
                 }
@@ -114,42 +117,42 @@ impl Inner {
 
     /// Handles unreadable durable data by deleting the segment's index and failing the log.
     async fn fail_corrupt_segment(&self, base: i64, why: &io::Error) {
-        let _ = remove(&self.host.disk(), &index_file(&self.place, base)).await;
-        self.fail(why);
+        let _ = remove_if_exists(&self.host.disk(), &index_path(&self.partition_id, base)).await;
+        self.mark_failed(why);
     }
 }
 
 /// Collects the batches for one read, within its offset and size limits.
 struct BatchCollector {
-    batches: Vec<Batch>,
-    bytes: u64,
-    before: i64,
-    max: u64,
+    batches: Vec<RecordBatch>,
+    collected_bytes: u64,
+    end_offset: i64,
+    max_bytes: u64,
 }
 
 impl BatchCollector {
-    fn new(before: i64, max: u64) -> BatchCollector {
-        BatchCollector { batches: Vec::new(), bytes: 0, before, max }
+    fn new(end_offset: i64, max_bytes: u64) -> BatchCollector {
+        BatchCollector { batches: Vec::new(), collected_bytes: 0, end_offset, max_bytes }
     }
 
     /// Whether another batch of `length` bytes fits.
     fn fits(&self, length: u64) -> bool {
-        self.batches.is_empty() || self.bytes.saturating_add(length) <= self.max
+        self.batches.is_empty() || self.collected_bytes.saturating_add(length) <= self.max_bytes
     }
 
     /// Adds `batch` if it is within the offset and size limits. The first batch ignores the size
     /// limit.
-    fn add(&mut self, batch: &Batch) -> bool {
-        if batch.last() >= self.before || !self.fits(batch.len()) {
+    fn try_add(&mut self, batch: &RecordBatch) -> bool {
+        if batch.last_offset() >= self.end_offset || !self.fits(batch.len()) {
             return false;
         }
-        self.bytes += batch.len();
+        self.collected_bytes += batch.len();
         self.batches.push(batch.clone());
         true
     }
 }
 
-impl Log {
+impl PartitionLog {
     /// Reads batches that end before `before`, starting with the one that contains `from`. Returns
     /// up to `max` bytes, but at least one batch, and reads at most one segment. Batches that are
     /// not yet durable are included.
@@ -157,28 +160,37 @@ impl Log {
     /// # Errors
     /// `NotFound` if `from` was deleted, `InvalidData` if the file is corrupt, or any disk error.
     /// If the file opens but cannot be read, the log fails.
-    pub(crate) async fn read(&self, from: i64, before: i64, max: u64) -> io::Result<Vec<Batch>> {
+    pub(crate) async fn read(
+        &self,
+        from: i64,
+        before: i64,
+        max: u64,
+    ) -> io::Result<Vec<RecordBatch>> {
         loop {
-            let position = match self.inner.find(from, before, max) {
+            let position = match self.inner.locate_batches(from, before, max) {
                 ReadSource::Deleted => {
-                    let text = format!("{from} of {} was deleted", self.inner.place);
+                    let text = format!("{from} of {} was deleted", self.inner.partition_id);
                     return Err(io::Error::new(io::ErrorKind::NotFound, text));
                 }
                 ReadSource::Memory(batches) => return Ok(batches),
                 ReadSource::File(position) => position,
             };
-            let name = log_file(&self.inner.place, position.base);
+            let name = segment_path(&self.inner.partition_id, position.base_offset);
             // A failed open may only mean that the process is out of file descriptors.
             let opened = self.inner.host.disk().open(&name, OpenMode::Existing).await;
             let (did_open, outcome) = match opened {
                 Ok(file) => {
-                    (true, self.inner.read_file(file, &position, (from, before), max).await)
+                    (true, self.inner.read_segment_file(file, &position, (from, before), max).await)
                 }
                 Err(why) => (false, Err(why)),
             };
             let (truncation_seq, is_truncating, deleted) = {
-                let state = self.inner.state();
-                (state.truncation_seq, state.is_truncating(), position.base < state.base)
+                let state = self.inner.lock_state();
+                (
+                    state.truncation_seq,
+                    state.is_truncating(),
+                    position.base_offset < state.first_segment_base,
+                )
             };
             if truncation_seq != position.truncation_seq || (deleted && outcome.is_err()) {
                 continue;
@@ -187,7 +199,7 @@ impl Log {
                 && did_open
                 && !is_truncating
             {
-                self.inner.fail_corrupt_segment(position.base, why).await;
+                self.inner.fail_corrupt_segment(position.base_offset, why).await;
             }
             return outcome;
         }
@@ -197,22 +209,23 @@ impl Log {
     /// the Unix epoch).
     ///
     /// # Errors
-    /// The same as [`Log::read`].
+    /// The same as [`PartitionLog::read`].
     pub(crate) async fn offset_for_time(&self, ms: i64) -> io::Result<Option<(i64, i64)>> {
         let (start, mut from) = {
-            let state = self.inner.state();
+            let state = self.inner.lock_state();
             let segment = state.segments.iter().find(|segment| segment.max_timestamp >= ms);
-            let from = segment.map_or(state.written, |segment| segment.seek_time(ms));
-            (state.start, from.max(state.start))
+            let from =
+                segment.map_or(state.written_offset, |segment| segment.scan_start_for_time(ms));
+            (state.start_offset, from.max(state.start_offset))
         };
         loop {
-            from = from.max(self.base());
+            from = from.max(self.first_segment_base());
             let batches = self.read(from, i64::MAX, super::scan::READ_CHUNK_BYTES).await?;
             let Some(last) = batches.last() else { return Ok(None) };
-            from = last.last() + 1;
+            from = last.last_offset() + 1;
             if let Some(batch) = batches.iter().find(|batch| batch.header().max_timestamp >= ms) {
                 // A search decompresses only one batch.
-                let (time, offset) = first_since(batch, &self.inner.limits, ms);
+                let (time, offset) = find_record_by_timestamp(batch, &self.inner.batch_limits, ms);
                 return Ok(Some((time, offset.max(start))));
             }
         }

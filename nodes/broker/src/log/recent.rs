@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use host::Mutex;
 
-use crate::config::Own;
+use crate::config::BrokerSettings;
 
 /// The maximum number of logs to evict from per pass. The largest caches may hold only unwritten
 /// batches.
@@ -24,41 +24,41 @@ pub(super) trait Evictable: Send + Sync {
 }
 
 #[derive(Default)]
-struct BudgetState {
-    last_id: u64,
-    held: u64,
-    holders: BTreeMap<u64, (u64, Weak<dyn Evictable>)>,
+struct CacheBudgetState {
+    last_log_id: u64,
+    cached_bytes: u64,
+    logs_by_id: BTreeMap<u64, (u64, Weak<dyn Evictable>)>,
     /// Pairs of cached bytes and log id, ordered by size.
-    by_size: BTreeSet<(u64, u64)>,
+    logs_by_size: BTreeSet<(u64, u64)>,
 }
 
 /// The batch cache budget of all of a broker's logs. Clones share it.
 #[derive(Clone)]
 pub(crate) struct CacheBudget {
     max_bytes: u64,
-    state: Arc<Mutex<BudgetState>>,
+    state: Arc<Mutex<CacheBudgetState>>,
 }
 
 /// One log's usage of the cache budget. It is released on drop.
 pub(super) struct CacheUsage {
-    id: u64,
-    held: u64,
+    log_id: u64,
+    cached_bytes: u64,
     budget: CacheBudget,
 }
 
 impl CacheBudget {
     /// Creates a budget of `recent_max` bytes.
-    pub(crate) fn of(own: &Own) -> CacheBudget {
+    pub(crate) fn from_settings(own: &BrokerSettings) -> CacheBudget {
         CacheBudget { max_bytes: own.recent_max.0, state: Arc::default() }
     }
 
     /// Registers a log, initially with no cached bytes.
-    pub(super) fn register(&self, holder: Weak<dyn Evictable>) -> CacheUsage {
+    pub(super) fn register_log(&self, holder: Weak<dyn Evictable>) -> CacheUsage {
         let mut state = self.state.lock();
-        state.last_id += 1;
-        let id = state.last_id;
-        state.holders.insert(id, (0, holder));
-        CacheUsage { id, held: 0, budget: self.clone() }
+        state.last_log_id += 1;
+        let log_id = state.last_log_id;
+        state.logs_by_id.insert(log_id, (0, holder));
+        CacheUsage { log_id, cached_bytes: 0, budget: self.clone() }
     }
 
     /// Evicts the excess from the logs that cache the most. The caller must not hold any log's
@@ -68,11 +68,11 @@ impl CacheBudget {
         for _ in 0..MAX_EVICTION_ATTEMPTS {
             let (holder, excess) = {
                 let state = self.state.lock();
-                let excess = state.held.saturating_sub(self.max_bytes);
-                let largest = state.by_size.range(..below).next_back().filter(|_| excess > 0);
+                let excess = state.cached_bytes.saturating_sub(self.max_bytes);
+                let largest = state.logs_by_size.range(..below).next_back().filter(|_| excess > 0);
                 let Some(largest) = largest else { return };
                 below = *largest;
-                (state.holders[&largest.1].1.clone(), excess)
+                (state.logs_by_id[&largest.1].1.clone(), excess)
             };
             if let Some(holder) = holder.upgrade() {
                 holder.evict(excess);
@@ -88,22 +88,22 @@ impl CacheUsage {
     }
 
     /// Sets the log's cached bytes. Returns true if the total exceeds the budget.
-    pub(super) fn set(&mut self, bytes: u64) -> bool {
+    pub(super) fn set_cached_bytes(&mut self, bytes: u64) -> bool {
         let mut state = self.budget.state.lock();
-        state.by_size.remove(&(self.held, self.id));
+        state.logs_by_size.remove(&(self.cached_bytes, self.log_id));
         if bytes > 0 {
-            state.by_size.insert((bytes, self.id));
+            state.logs_by_size.insert((bytes, self.log_id));
         }
-        state.held = state.held - self.held + bytes;
-        self.held = bytes;
-        state.held > self.budget.max_bytes
+        state.cached_bytes = state.cached_bytes - self.cached_bytes + bytes;
+        self.cached_bytes = bytes;
+        state.cached_bytes > self.budget.max_bytes
     }
 }
 
 impl Drop for CacheUsage {
     fn drop(&mut self) {
-        self.set(0);
-        self.budget.state.lock().holders.remove(&self.id);
+        self.set_cached_bytes(0);
+        self.budget.state.lock().logs_by_id.remove(&self.log_id);
     }
 }
 
@@ -112,65 +112,71 @@ mod tests {
     use super::*;
 
     /// A mock log that evicts on request, except for its unwritten bytes.
-    struct Log {
-        held: Mutex<(u64, Option<CacheUsage>)>,
-        unwritten: u64,
+    struct MockCachingLog {
+        bytes_and_usage: Mutex<(u64, Option<CacheUsage>)>,
+        unwritten_bytes: u64,
     }
 
-    impl Log {
-        fn open(recent: &CacheBudget, unwritten: u64) -> Arc<Log> {
-            let log = Arc::new(Log { held: Mutex::default(), unwritten });
+    impl MockCachingLog {
+        fn open(recent: &CacheBudget, unwritten_bytes: u64) -> Arc<MockCachingLog> {
+            let log =
+                Arc::new(MockCachingLog { bytes_and_usage: Mutex::default(), unwritten_bytes });
             let holder = Arc::downgrade(&log);
-            log.held.lock().1 = Some(recent.register(holder));
+            log.bytes_and_usage.lock().1 = Some(recent.register_log(holder));
             log
         }
 
-        fn set(&self, held: u64) -> bool {
-            let mut state = self.held.lock();
+        fn set_cached_bytes(&self, held: u64) -> bool {
+            let mut state = self.bytes_and_usage.lock();
             state.0 = held;
-            state.1.as_mut().unwrap().set(held)
+            state.1.as_mut().unwrap().set_cached_bytes(held)
         }
 
-        fn push(&self, recent: &CacheBudget, bytes: u64) {
-            let held = self.held() + bytes;
-            if self.set(held) {
+        fn append_and_evict(&self, recent: &CacheBudget, bytes: u64) {
+            let held = self.cached_bytes() + bytes;
+            if self.set_cached_bytes(held) {
                 recent.evict_excess();
             }
         }
 
-        fn held(&self) -> u64 {
-            self.held.lock().0
+        fn cached_bytes(&self) -> u64 {
+            self.bytes_and_usage.lock().0
         }
     }
 
-    impl Evictable for Log {
+    impl Evictable for MockCachingLog {
         fn evict(&self, bytes: u64) {
-            let left = self.held().saturating_sub(bytes).max(self.unwritten);
-            self.set(left.min(self.held()));
+            let left = self.cached_bytes().saturating_sub(bytes).max(self.unwritten_bytes);
+            self.set_cached_bytes(left.min(self.cached_bytes()));
         }
     }
 
     #[test]
     fn budget_is_shared_among_active_logs() {
-        let own = Own { recent_max: host::unit::Size(1200), ..Own::default() };
-        let recent = CacheBudget::of(&own);
-        let logs: Vec<_> = (0..4).map(|_| Log::open(&recent, 0)).collect();
-        let held = || logs.iter().map(|log| log.held()).collect::<Vec<_>>();
-        (0..20).for_each(|_| logs[0].push(&recent, 100));
+        let own =
+            BrokerSettings { recent_max: host::unit::Size(1200), ..BrokerSettings::default() };
+        let recent = CacheBudget::from_settings(&own);
+        let logs: Vec<_> = (0..4).map(|_| MockCachingLog::open(&recent, 0)).collect();
+        let held = || logs.iter().map(|log| log.cached_bytes()).collect::<Vec<_>>();
+        (0..20).for_each(|_| logs[0].append_and_evict(&recent, 100));
         assert_eq!(held(), [1200, 0, 0, 0], "a lone writer gets the whole budget");
-        logs[1].push(&recent, 100);
-        (0..20).for_each(|_| logs[2].push(&recent, 100));
+        logs[1].append_and_evict(&recent, 100);
+        (0..20).for_each(|_| logs[2].append_and_evict(&recent, 100));
         assert_eq!(held(), [600, 100, 500, 0], "a log below its fair share loses nothing");
-        (0..20).for_each(|_| logs.iter().for_each(|log| log.push(&recent, 10)));
+        (0..20).for_each(|_| logs.iter().for_each(|log| log.append_and_evict(&recent, 10)));
         assert!(held().iter().sum::<u64>() <= 1200 && held()[1] == 300, "{:?}", held());
 
         drop(logs);
-        assert_eq!(recent.state.lock().held, 0);
-        assert!(recent.state.lock().holders.is_empty());
-        let stuck = Log::open(&recent, 5000);
-        let other = Log::open(&recent, 0);
-        stuck.push(&recent, 5000);
-        other.push(&recent, 100);
-        assert_eq!((stuck.held(), other.held()), (5000, 0), "unwritten batches are never evicted");
+        assert_eq!(recent.state.lock().cached_bytes, 0);
+        assert!(recent.state.lock().logs_by_id.is_empty());
+        let stuck = MockCachingLog::open(&recent, 5000);
+        let other = MockCachingLog::open(&recent, 0);
+        stuck.append_and_evict(&recent, 5000);
+        other.append_and_evict(&recent, 100);
+        assert_eq!(
+            (stuck.cached_bytes(), other.cached_bytes()),
+            (5000, 0),
+            "unwritten batches are never evicted"
+        );
     }
 }

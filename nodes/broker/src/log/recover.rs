@@ -10,22 +10,22 @@
 use std::io;
 
 use host::{Disk, File, OpenMode, Rng, Thread, Work};
-use raft_driver::foreign;
+use raft_driver::unknown_format_error;
 
-use super::epochs::Epochs;
-use super::frame::{FRAME_LEN, SegmentHeader, is_unknown_kind};
-use super::producers::Producers;
-use super::scan::{READ_CHUNK_BYTES, Scan, ScanItem, was_durable};
-use super::segment::{Segment, index_file, log_dir, log_file, partition_crc};
-use super::start::{Start, drop_segments, start_file};
-use super::writer::{ActiveSegment, LOG_CLASS, Writer, write_index};
+use super::epochs::LeaderEpochCache;
+use super::frame::{SEGMENT_FRAME_LEN, SegmentHeader, is_unknown_frame_kind};
+use super::producers::ProducerTable;
+use super::scan::{READ_CHUNK_BYTES, SegmentScanItem, SegmentScanner, is_confirmed_durable};
+use super::segment::{Segment, index_path, log_dir, partition_name_crc, segment_path};
+use super::start::{LogStartCheckpoint, delete_segments, start_file_path};
+use super::writer::{ActiveSegment, LOG_IO_CLASS, LogWriter, write_index};
 use crate::place::PartitionId;
 
 /// The leader epochs and producer state rebuilt by reading a log.
-pub(crate) struct Replay {
-    place: PartitionId,
-    pub(crate) epochs: Epochs,
-    pub(crate) producers: Producers,
+pub(crate) struct LogReplay {
+    partition_id: PartitionId,
+    pub(crate) epochs: LeaderEpochCache,
+    pub(crate) producers: ProducerTable,
     /// The number of batches read.
     pub(crate) batches_read: u64,
     /// Bytes read whose CPU cost has not been charged yet.
@@ -33,13 +33,13 @@ pub(crate) struct Replay {
 }
 
 /// The state of a log after recovery.
-pub(crate) struct Recovered {
-    pub(crate) writer: Writer,
-    pub(crate) start: Start,
+pub(crate) struct RecoveredLog {
+    pub(crate) writer: LogWriter,
+    pub(crate) start_checkpoint: LogStartCheckpoint,
     pub(crate) segments: Vec<Segment>,
-    pub(crate) replay: Replay,
+    pub(crate) replay: LogReplay,
     /// The number of bytes truncated as a torn write.
-    pub(crate) torn: u64,
+    pub(crate) torn_bytes: u64,
 }
 
 /// The result of replaying one segment.
@@ -48,33 +48,43 @@ pub(crate) struct ReplayedSegment {
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
     pub(crate) stamp_crc: u32,
     /// The number of bytes known to be durable.
-    durable: u64,
+    durable_bytes: u64,
     /// The reason that the rest of the file is invalid, if replay stopped at invalid data.
-    pub(crate) invalid_tail: Option<&'static str>,
+    pub(crate) invalid_tail_reason: Option<&'static str>,
 }
 
 /// Builds the error for a segment that is corrupt at byte `at`.
-pub(crate) fn damaged(place: &PartitionId, base: i64, at: u64, why: &str) -> io::Error {
-    let text = format!("{} is damaged at byte {at}: {why}", log_file(place, base));
+pub(crate) fn corrupt_segment_error(
+    place: &PartitionId,
+    base: i64,
+    at: u64,
+    why: &str,
+) -> io::Error {
+    let text = format!("{} is damaged at byte {at}: {why}", segment_path(place, base));
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 /// Builds the error for an intact frame that this version cannot interpret.
-pub(crate) fn unknown_format(place: &PartitionId, base: i64, at: u64) -> io::Error {
-    foreign(format!("what is at byte {at} of {}", log_file(place, base)))
+pub(crate) fn unknown_frame_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
+    unknown_format_error(format!("what is at byte {at} of {}", segment_path(place, base)))
 }
 
 /// Builds the error for a marker whose checksum does not match the preceding batches' offsets and
 /// epochs.
-pub(crate) fn stamp_mismatch(place: &PartitionId, base: i64, at: u64) -> io::Error {
-    damaged(place, base, at, "a batch before it has another offset or epoch than it had")
+pub(crate) fn stamp_mismatch_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
+    corrupt_segment_error(
+        place,
+        base,
+        at,
+        "a batch before it has another offset or epoch than it had",
+    )
 }
 
-impl Replay {
-    pub(crate) fn new(place: &PartitionId, producers: Producers) -> Replay {
-        Replay {
-            place: place.clone(),
-            epochs: Epochs::default(),
+impl LogReplay {
+    pub(crate) fn new(place: &PartitionId, producers: ProducerTable) -> LogReplay {
+        LogReplay {
+            partition_id: place.clone(),
+            epochs: LeaderEpochCache::default(),
             producers,
             batches_read: 0,
             uncharged_bytes: 0,
@@ -82,7 +92,7 @@ impl Replay {
     }
 
     /// Adds `bytes` to the uncharged total, and charges its CPU cost once it reaches `threshold`.
-    async fn charge(&mut self, thread: &Thread, bytes: u64, threshold: u64) {
+    async fn charge_cpu(&mut self, thread: &Thread, bytes: u64, threshold: u64) {
         self.uncharged_bytes += bytes;
         if self.uncharged_bytes >= threshold {
             let bytes = std::mem::take(&mut self.uncharged_bytes);
@@ -91,7 +101,7 @@ impl Replay {
     }
 
     /// Replays a segment, stopping before the first batch that contains `end` or a later offset.
-    pub(crate) async fn segment(
+    pub(crate) async fn replay_segment(
         &mut self,
         thread: &Thread,
         file: File,
@@ -100,52 +110,60 @@ impl Replay {
         interval: u64,
     ) -> io::Result<ReplayedSegment> {
         let salt = segment.salt;
-        let mut durable = segment.bytes;
+        let mut durable_bytes = segment.file_len;
         let mut bad = None;
-        let mut scan = Scan::new(file, salt, segment.bytes, to);
+        let mut scan = SegmentScanner::new(file, salt, segment.file_len, to);
         let mut stamps = 0;
         loop {
             let before = scan.position();
-            match scan.next().await? {
-                ScanItem::End => break,
-                ScanItem::Invalid(why) => {
+            match scan.next_item().await? {
+                SegmentScanItem::End => break,
+                SegmentScanItem::Invalid(why) => {
                     bad = Some(why);
                     break;
                 }
-                ScanItem::UnknownFormat => {
-                    return Err(unknown_format(&self.place, segment.base, before));
+                SegmentScanItem::UnknownFormat => {
+                    return Err(unknown_frame_error(
+                        &self.partition_id,
+                        segment.base_offset,
+                        before,
+                    ));
                 }
-                ScanItem::StampMismatch => {
-                    return Err(stamp_mismatch(&self.place, segment.base, before));
+                SegmentScanItem::StampMismatch => {
+                    return Err(stamp_mismatch_error(
+                        &self.partition_id,
+                        segment.base_offset,
+                        before,
+                    ));
                 }
-                ScanItem::Marker(mark) if mark.offset != segment.end => {
+                SegmentScanItem::Marker(mark) if mark.next_offset != segment.end_offset => {
                     bad = Some("a mark names another offset");
                     break;
                 }
-                ScanItem::Marker(mark) => {
-                    durable = durable.max(mark.durable);
+                SegmentScanItem::Marker(mark) => {
+                    durable_bytes = durable_bytes.max(mark.durable_bytes);
                     segment.add_marker(interval);
                 }
-                ScanItem::Batch(batch) if batch.first() != segment.end => {
+                SegmentScanItem::Batch(batch) if batch.first_offset() != segment.end_offset => {
                     bad = Some("a batch has another offset");
                     break;
                 }
-                ScanItem::Batch(batch) if batch.last() >= end => break,
-                ScanItem::Batch(batch) => {
-                    if !self.epochs.assign(batch.header().leader_epoch, batch.first()) {
+                SegmentScanItem::Batch(batch) if batch.last_offset() >= end => break,
+                SegmentScanItem::Batch(batch) => {
+                    if !self.epochs.assign(batch.header().leader_epoch, batch.first_offset()) {
                         bad = Some("a batch is of an earlier epoch");
                         break;
                     }
-                    self.producers.record(&batch);
+                    self.producers.record_batch(&batch);
                     segment.add_batch(&batch);
                     self.batches_read += 1;
                 }
             }
             stamps = scan.stamp_crc();
-            self.charge(thread, scan.position() - before, READ_CHUNK_BYTES).await;
+            self.charge_cpu(thread, scan.position() - before, READ_CHUNK_BYTES).await;
         }
-        self.charge(thread, 0, 1).await;
-        Ok(ReplayedSegment { segment, stamp_crc: stamps, durable, invalid_tail: bad })
+        self.charge_cpu(thread, 0, 1).await;
+        Ok(ReplayedSegment { segment, stamp_crc: stamps, durable_bytes, invalid_tail_reason: bad })
     }
 }
 
@@ -155,17 +173,22 @@ pub(crate) async fn open_segment(
     place: &PartitionId,
     base: i64,
 ) -> io::Result<(File, Segment, u64)> {
-    let file = disk.open(&log_file(place, base), OpenMode::Existing).await?;
+    let file = disk.open(&segment_path(place, base), OpenMode::Existing).await?;
     let len = file.len().await?;
-    let head = file.read_at(0, FRAME_LEN as u64).await?.to_bytes();
-    if is_unknown_kind(0, &head) {
-        return Err(unknown_format(place, base, 0));
+    let head = file.read_at(0, SEGMENT_FRAME_LEN as u64).await?.to_bytes();
+    if is_unknown_frame_kind(0, &head) {
+        return Err(unknown_frame_error(place, base, 0));
     }
     let Some(head) = SegmentHeader::decode(&head) else {
-        return Err(damaged(place, base, 0, "its head cannot be read"));
+        return Err(corrupt_segment_error(place, base, 0, "its head cannot be read"));
     };
-    if head.partition_crc != partition_crc(place) || head.base != base {
-        return Err(damaged(place, base, 0, "it is a segment of another log or offset"));
+    if head.partition_crc != partition_name_crc(place) || head.base_offset != base {
+        return Err(corrupt_segment_error(
+            place,
+            base,
+            0,
+            "it is a segment of another log or offset",
+        ));
     }
     Ok((file, Segment::new(base, head.salt), len))
 }
@@ -176,26 +199,26 @@ async fn list_segments(
     disk: &Disk,
     place: &PartitionId,
     names: Vec<String>,
-) -> io::Result<(Start, Vec<i64>)> {
+) -> io::Result<(LogStartCheckpoint, Vec<i64>)> {
     let directory = log_dir(place);
-    let mut start = Start::default();
+    let mut start = LogStartCheckpoint::default();
     let mut bases = Vec::new();
     for name in names {
-        if name == start_file(place) {
-            start = Start::read(disk, place).await?;
+        if name == start_file_path(place) {
+            start = LogStartCheckpoint::read(disk, place).await?;
         }
         let Some(digits) = name.strip_prefix(&directory).and_then(|n| n.strip_suffix(".log"))
         else {
             continue;
         };
-        let base = digits.parse::<i64>().ok().filter(|base| log_file(place, *base) == name);
+        let base = digits.parse::<i64>().ok().filter(|base| segment_path(place, *base) == name);
         bases.push(base.ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidData, format!("{name} is no log segment"))
         })?);
     }
     bases.sort_unstable();
-    let kept = bases.split_off(bases.partition_point(|base| *base < start.base));
-    drop_segments(disk, place, bases.iter()).await?;
+    let kept = bases.split_off(bases.partition_point(|base| *base < start.first_segment_base));
+    delete_segments(disk, place, bases.iter()).await?;
     Ok((start, kept))
 }
 
@@ -204,9 +227,9 @@ async fn load_from_index(
     disk: &Disk,
     place: &PartitionId,
     (head, len): (&Segment, u64),
-    replay: &mut Replay,
+    replay: &mut LogReplay,
 ) -> io::Result<Option<Segment>> {
-    let file = match disk.open(&index_file(place, head.base), OpenMode::Existing).await {
+    let file = match disk.open(&index_path(place, head.base_offset), OpenMode::Existing).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,
     };
@@ -214,7 +237,7 @@ async fn load_from_index(
     let mut epochs = replay.epochs.clone();
     let mut producers = replay.producers.clone();
     let found = Segment::decode(&bytes, &mut epochs, &mut producers)
-        .filter(|s| (s.base, s.bytes, s.salt) == (head.base, len, head.salt));
+        .filter(|s| (s.base_offset, s.file_len, s.salt) == (head.base_offset, len, head.salt));
     if found.is_some() {
         (replay.epochs, replay.producers) = (epochs, producers);
     }
@@ -227,40 +250,43 @@ pub(crate) async fn load_closed_segment(
     thread: &Thread,
     place: &PartitionId,
     (base, interval): (i64, u64),
-    replay: &mut Replay,
+    replay: &mut LogReplay,
 ) -> io::Result<Segment> {
     let (file, head, len) = open_segment(disk, place, base).await?;
     if let Some(segment) = load_from_index(disk, place, (&head, len), replay).await? {
         return Ok(segment);
     }
     let all = (len, i64::MAX);
-    let ReplayedSegment { segment, invalid_tail: bad, .. } =
-        replay.segment(thread, file, head, all, interval).await?;
+    let ReplayedSegment { segment, invalid_tail_reason: bad, .. } =
+        replay.replay_segment(thread, file, head, all, interval).await?;
     if let Some(why) = bad {
-        return Err(damaged(place, base, segment.bytes, why));
+        return Err(corrupt_segment_error(place, base, segment.file_len, why));
     }
-    let index = segment.encode(replay.epochs.within(base, segment.end), &replay.producers.encode());
+    let index = segment.encode(
+        replay.epochs.starting_in_range(base, segment.end_offset),
+        &replay.producers.encode(),
+    );
     write_index(disk, place, base, index).await;
     Ok(segment)
 }
 
 /// Makes the last segment durable. Its first `known` bytes already are.
-async fn make_durable(
+async fn make_last_segment_durable(
     file: &File,
     place: &PartitionId,
     segment: &Segment,
     known: u64,
 ) -> io::Result<()> {
-    let tail = file.read_at(known, segment.bytes - known).await?;
-    file.make_durable(LOG_CLASS, known, &tail).await?;
+    let tail = file.read_at(known, segment.file_len - known).await?;
+    file.make_durable(LOG_IO_CLASS, known, &tail).await?;
     // Pages whose fsync failed are clean, so they may have been evicted since the segment was verified.
-    let mut scan = Scan::new(file.clone(), segment.salt, known, segment.bytes);
+    let mut scan = SegmentScanner::new(file.clone(), segment.salt, known, segment.file_len);
     loop {
-        match scan.next().await? {
-            ScanItem::Batch(_) | ScanItem::Marker(_) => {}
-            ScanItem::End => return Ok(()),
+        match scan.next_item().await? {
+            SegmentScanItem::Batch(_) | SegmentScanItem::Marker(_) => {}
+            SegmentScanItem::End => return Ok(()),
             _ => {
-                let name = log_file(place, segment.base);
+                let name = segment_path(place, segment.base_offset);
                 return Err(io::Error::other(format!(
                     "{name} changed during recovery; start again"
                 )));
@@ -270,67 +296,85 @@ async fn make_durable(
 }
 
 /// Recovers a partition's log. Works on a full disk.
-pub(crate) async fn recover(
+pub(crate) async fn recover_log(
     disk: &Disk,
     thread: &Thread,
     place: &PartitionId,
-    (interval, salts): (u64, Rng),
-    producers: Producers,
-) -> io::Result<Recovered> {
+    (marker_interval_bytes, salt_rng): (u64, Rng),
+    producers: ProducerTable,
+) -> io::Result<RecoveredLog> {
     let names = disk.list(&log_dir(place)).await?;
-    let has_start_file = names.iter().any(|name| name.starts_with(&start_file(place)));
+    let has_start_file = names.iter().any(|name| name.starts_with(&start_file_path(place)));
     let (start, bases) = list_segments(disk, place, names).await?;
-    let mut replay = start.replay(place, producers)?;
-    let mut writer =
-        Writer { disk: disk.clone(), place: place.clone(), salts, interval, active: None };
+    let mut replay = start.to_replay(place, producers)?;
+    let mut writer = LogWriter {
+        disk: disk.clone(),
+        partition_id: place.clone(),
+        salt_rng,
+        marker_interval_bytes,
+        active_segment: None,
+    };
     let mut segments = Vec::new();
-    let mut torn = 0;
+    let mut torn_bytes = 0;
     let Some((last, closed)) = bases.split_last() else {
-        let base = start.base;
+        let base = start.first_segment_base;
         if has_start_file {
             // The crashed process may not have fsynced the new start file or the deletion of the
             // segments.
             disk.sync_dir().await?;
         }
-        let start = start.clamp_to(base, disk, place).await?;
-        return Ok(Recovered { writer, start, segments, replay, torn });
+        let start_checkpoint = start.clamp_and_save(base, disk, place).await?;
+        return Ok(RecoveredLog { writer, start_checkpoint, segments, replay, torn_bytes });
     };
-    let mut expected = start.base;
+    let mut expected = start.first_segment_base;
     for base in closed.iter().chain([last]) {
         if *base != expected {
-            return Err(damaged(place, *base, 0, &format!("it should begin at {expected}")));
+            return Err(corrupt_segment_error(
+                place,
+                *base,
+                0,
+                &format!("it should begin at {expected}"),
+            ));
         }
         if base == last {
             break;
         }
-        let at = (*base, interval);
+        let at = (*base, marker_interval_bytes);
         let segment = load_closed_segment(disk, thread, place, at, &mut replay).await?;
-        expected = segment.end;
+        expected = segment.end_offset;
         segments.push(segment);
     }
     let (file, head, len) = open_segment(disk, place, *last).await?;
     let salt = head.salt;
     let all = (len, i64::MAX);
-    let replayed = replay.segment(thread, file.clone(), head, all, interval).await?;
-    let ReplayedSegment { segment, stamp_crc: stamps, durable, invalid_tail: bad } = replayed;
+    let replayed =
+        replay.replay_segment(thread, file.clone(), head, all, marker_interval_bytes).await?;
+    let ReplayedSegment { segment, stamp_crc: stamps, durable_bytes, invalid_tail_reason: bad } =
+        replayed;
     if let Some(why) = bad {
-        let at = segment.bytes;
-        if durable > at || was_durable(&file, salt, at, len).await? {
-            return Err(damaged(place, *last, at, why));
+        let at = segment.file_len;
+        if durable_bytes > at || is_confirmed_durable(&file, salt, at, len).await? {
+            return Err(corrupt_segment_error(place, *last, at, why));
         }
-        torn = len - at;
+        torn_bytes = len - at;
         file.truncate(at).await?;
     }
     // A marker may report more durable bytes than the segment has, so clamp to the bytes that were
     // read.
-    let end = segment.bytes;
-    let known = durable.min(segment.bytes);
-    make_durable(&file, place, &segment, known).await?;
+    let end = segment.file_len;
+    let known = durable_bytes.min(segment.file_len);
+    make_last_segment_durable(&file, place, &segment, known).await?;
     disk.sync_dir().await?;
-    let confirmed = if known + FRAME_LEN as u64 == end { end } else { known };
-    writer.active =
-        Some(ActiveSegment { file, salt, len: end, durable: end, confirmed, stamp_crc: stamps });
-    let start = start.clamp_to(segment.end, disk, place).await?;
+    let marker_confirmed_bytes = if known + SEGMENT_FRAME_LEN as u64 == end { end } else { known };
+    writer.active_segment = Some(ActiveSegment {
+        file,
+        salt,
+        file_len: end,
+        durable_bytes: end,
+        marker_confirmed_bytes,
+        stamp_crc: stamps,
+    });
+    let start_checkpoint = start.clamp_and_save(segment.end_offset, disk, place).await?;
     segments.push(segment);
-    Ok(Recovered { writer, start, segments, replay, torn })
+    Ok(RecoveredLog { writer, start_checkpoint, segments, replay, torn_bytes })
 }

@@ -8,18 +8,21 @@ use std::io;
 use bytes::Bytes;
 use host::File;
 
-use super::frame::{FRAME_LEN, FRAME_MAGIC, Marker, PREFIX_LEN, extend_stamp_crc, is_unknown_kind};
-use crate::batch::{self, Batch};
+use super::frame::{
+    DurabilityMarker, LEN_THROUGH_MAGIC, SEGMENT_FRAME_LEN, SEGMENT_FRAME_MAGIC, extend_stamp_crc,
+    is_unknown_frame_kind,
+};
+use crate::batch::{self, RecordBatch};
 
 /// The default number of bytes per read.
 pub(crate) const READ_CHUNK_BYTES: u64 = 1 << 20;
 
 /// The item at the scanner's position in a segment file.
-pub(crate) enum ScanItem {
+pub(crate) enum SegmentScanItem {
     /// A valid batch.
-    Batch(Batch),
+    Batch(RecordBatch),
     /// A valid marker.
-    Marker(Marker),
+    Marker(DurabilityMarker),
     /// The end of the file.
     End,
     /// Neither a valid batch nor a valid marker, with the reason.
@@ -32,13 +35,13 @@ pub(crate) enum ScanItem {
 }
 
 /// A sequential reader of a segment file.
-pub(crate) struct Scan {
+pub(crate) struct SegmentScanner {
     file: File,
     salt: u32,
     /// The file position of the next batch or marker.
     position: u64,
     /// The file position at which the scan stops.
-    end: u64,
+    end_position: u64,
     chunk_bytes: u64,
     /// The bytes read ahead from `position`.
     buffer: Bytes,
@@ -48,20 +51,20 @@ pub(crate) struct Scan {
 }
 
 /// Returns the total length of the batch at the start of `bytes`.
-fn length(bytes: &[u8]) -> u64 {
+fn batch_len(bytes: &[u8]) -> u64 {
     u64::from(u32::from_be_bytes(batch::array_at(bytes, 8))) + 12
 }
 
-impl Scan {
+impl SegmentScanner {
     /// Creates a scanner from position `at`, which is at a marker or after the segment header, up
     /// to `to`.
-    pub(crate) fn new(file: File, salt: u32, at: u64, to: u64) -> Scan {
-        let stamps = (at == FRAME_LEN as u64).then_some(0);
-        Scan {
+    pub(crate) fn new(file: File, salt: u32, at: u64, to: u64) -> SegmentScanner {
+        let stamps = (at == SEGMENT_FRAME_LEN as u64).then_some(0);
+        SegmentScanner {
             file,
             salt,
             position: at,
-            end: to,
+            end_position: to,
             chunk_bytes: READ_CHUNK_BYTES,
             buffer: Bytes::new(),
             stamp_crc: stamps,
@@ -69,8 +72,11 @@ impl Scan {
     }
 
     /// Sets the number of bytes per read.
-    pub(crate) fn with_chunk_size(self, chunk_bytes: u64) -> Scan {
-        Scan { chunk_bytes: chunk_bytes.clamp(FRAME_LEN as u64, READ_CHUNK_BYTES), ..self }
+    pub(crate) fn with_chunk_size(self, chunk_bytes: u64) -> SegmentScanner {
+        SegmentScanner {
+            chunk_bytes: chunk_bytes.clamp(SEGMENT_FRAME_LEN as u64, READ_CHUNK_BYTES),
+            ..self
+        }
     }
 
     /// The file position of the next batch or marker.
@@ -85,8 +91,11 @@ impl Scan {
 
     /// Returns the length of the next batch, if its prefix is already buffered.
     pub(crate) fn peek_batch_len(&self) -> Option<u64> {
-        let is_batch = self.buffer.get(PREFIX_LEN - 1).is_some_and(|format| *format != FRAME_MAGIC);
-        is_batch.then(|| length(&self.buffer))
+        let is_batch = self
+            .buffer
+            .get(LEN_THROUGH_MAGIC - 1)
+            .is_some_and(|format| *format != SEGMENT_FRAME_MAGIC);
+        is_batch.then(|| batch_len(&self.buffer))
     }
 
     /// Buffers at least `count` bytes. Returns false if fewer remain.
@@ -94,10 +103,10 @@ impl Scan {
         if count <= self.buffer.len() as u64 {
             return Ok(true);
         }
-        if count > self.end - self.position {
+        if count > self.end_position - self.position {
             return Ok(false);
         }
-        let len = count.max(self.chunk_bytes).min(self.end - self.position);
+        let len = count.max(self.chunk_bytes).min(self.end_position - self.position);
         self.buffer = self.file.read_at(self.position, len).await?.to_bytes();
         Ok(count <= self.buffer.len() as u64)
     }
@@ -109,63 +118,70 @@ impl Scan {
     }
 
     /// Returns the next item. The position advances only past a valid batch or marker.
-    pub(crate) async fn next(&mut self) -> io::Result<ScanItem> {
-        if self.position == self.end {
-            return Ok(ScanItem::End);
+    pub(crate) async fn next_item(&mut self) -> io::Result<SegmentScanItem> {
+        if self.position == self.end_position {
+            return Ok(SegmentScanItem::End);
         }
-        if !self.fill_buffer(PREFIX_LEN as u64).await? {
-            return Ok(ScanItem::Invalid("the file ends too early"));
+        if !self.fill_buffer(LEN_THROUGH_MAGIC as u64).await? {
+            return Ok(SegmentScanItem::Invalid("the file ends too early"));
         }
-        if self.buffer[PREFIX_LEN - 1] == FRAME_MAGIC {
-            if !self.fill_buffer(FRAME_LEN as u64).await? {
-                return Ok(ScanItem::Invalid("a mark is cut off"));
+        if self.buffer[LEN_THROUGH_MAGIC - 1] == SEGMENT_FRAME_MAGIC {
+            if !self.fill_buffer(SEGMENT_FRAME_LEN as u64).await? {
+                return Ok(SegmentScanItem::Invalid("a mark is cut off"));
             }
-            return Ok(match Marker::decode(self.salt, self.position, &self.buffer) {
-                None if is_unknown_kind(self.salt, &self.buffer) => ScanItem::UnknownFormat,
-                None => ScanItem::Invalid("a mark's checksum is wrong"),
+            return Ok(match DurabilityMarker::decode(self.salt, self.position, &self.buffer) {
+                None if is_unknown_frame_kind(self.salt, &self.buffer) => {
+                    SegmentScanItem::UnknownFormat
+                }
+                None => SegmentScanItem::Invalid("a mark's checksum is wrong"),
                 Some(mark) if self.stamp_crc.is_some_and(|sum| sum != mark.stamp_crc) => {
-                    ScanItem::StampMismatch
+                    SegmentScanItem::StampMismatch
                 }
                 Some(mark) => {
                     self.stamp_crc = Some(0);
-                    self.advance(FRAME_LEN as u64);
-                    ScanItem::Marker(mark)
+                    self.advance(SEGMENT_FRAME_LEN as u64);
+                    SegmentScanItem::Marker(mark)
                 }
             });
         }
-        let length = length(&self.buffer);
+        let length = batch_len(&self.buffer);
         if !self.fill_buffer(length).await? {
-            return Ok(ScanItem::Invalid("a batch is cut off"));
+            return Ok(SegmentScanItem::Invalid("a batch is cut off"));
         }
-        Ok(match batch::next(&self.buffer, usize::MAX) {
+        Ok(match batch::parse_first_batch(&self.buffer, usize::MAX) {
             Ok(Some(batch)) => {
                 self.stamp_crc = self.stamp_crc.map(|sum| extend_stamp_crc(sum, &batch));
                 self.advance(length);
-                ScanItem::Batch(batch)
+                SegmentScanItem::Batch(batch)
             }
-            Ok(None) => ScanItem::Invalid("a batch is cut off"),
-            Err(_) => ScanItem::Invalid("a batch's checksum or its header is wrong"),
+            Ok(None) => SegmentScanItem::Invalid("a batch is cut off"),
+            Err(_) => SegmentScanItem::Invalid("a batch's checksum or its header is wrong"),
         })
     }
 }
 
 /// Returns whether a later marker confirms that the invalid data at `from` was once durable.
-pub(crate) async fn was_durable(file: &File, salt: u32, from: u64, len: u64) -> io::Result<bool> {
+pub(crate) async fn is_confirmed_durable(
+    file: &File,
+    salt: u32,
+    from: u64,
+    len: u64,
+) -> io::Result<bool> {
     let mut at = from;
-    while at + FRAME_LEN as u64 <= len {
+    while at + SEGMENT_FRAME_LEN as u64 <= len {
         let bytes = file.read_at(at, READ_CHUNK_BYTES.min(len - at)).await?.to_bytes();
-        if bytes.len() < FRAME_LEN {
+        if bytes.len() < SEGMENT_FRAME_LEN {
             break;
         }
         let confirms = |i: usize| {
-            bytes[i + PREFIX_LEN - 1] == FRAME_MAGIC
-                && Marker::decode(salt, at + i as u64, &bytes[i..])
-                    .is_some_and(|mark| mark.durable > from)
+            bytes[i + LEN_THROUGH_MAGIC - 1] == SEGMENT_FRAME_MAGIC
+                && DurabilityMarker::decode(salt, at + i as u64, &bytes[i..])
+                    .is_some_and(|mark| mark.durable_bytes > from)
         };
-        if (0..=bytes.len() - FRAME_LEN).any(confirms) {
+        if (0..=bytes.len() - SEGMENT_FRAME_LEN).any(confirms) {
             return Ok(true);
         }
-        at += (bytes.len() - FRAME_LEN) as u64 + 1;
+        at += (bytes.len() - SEGMENT_FRAME_LEN) as u64 + 1;
     }
     Ok(false)
 }

@@ -5,14 +5,14 @@
 //! Recovery therefore scans only the last segment. A missing or mismatched index is rebuilt from
 //! the segment.
 
-use super::epochs::Epochs;
-use super::producers::{Producers, take};
-use crate::batch::Batch;
+use super::epochs::LeaderEpochCache;
+use super::producers::{ProducerTable, take_array};
+use crate::batch::RecordBatch;
 use crate::place::PartitionId;
 
 /// An index entry, which points to a marker in the segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct IndexEntry {
+pub(crate) struct SegmentIndexEntry {
     /// The offset of the first record after the marker.
     pub(crate) offset: i64,
     /// The marker's byte position in the file.
@@ -25,17 +25,17 @@ pub(crate) struct IndexEntry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Segment {
     /// The offset of the segment's first record.
-    pub(crate) base: i64,
+    pub(crate) base_offset: i64,
     /// The offset after the segment's last record.
-    pub(crate) end: i64,
+    pub(crate) end_offset: i64,
     /// The length of the segment file.
-    pub(crate) bytes: u64,
+    pub(crate) file_len: u64,
     /// The largest record timestamp, in ms since the Unix epoch.
     pub(crate) max_timestamp: i64,
     /// The random seed for the checksums of the segment's markers.
     pub(crate) salt: u32,
     /// The index entries, in ascending order.
-    pub(crate) entries: Vec<IndexEntry>,
+    pub(crate) index_entries: Vec<SegmentIndexEntry>,
 }
 
 /// Returns the directory of a partition's log.
@@ -44,80 +44,87 @@ pub(crate) fn log_dir(place: &PartitionId) -> String {
 }
 
 /// Returns the temporary path of a new segment, before it is renamed.
-pub(crate) fn temp_segment_file(place: &PartitionId) -> String {
+pub(crate) fn temp_segment_path(place: &PartitionId) -> String {
     format!("log/{place}/begun")
 }
 
 /// Returns the path of the segment with base offset `base`.
-pub(crate) fn log_file(place: &PartitionId, base: i64) -> String {
+pub(crate) fn segment_path(place: &PartitionId, base: i64) -> String {
     format!("log/{place}/{base:020}.log")
 }
 
 /// Returns the path of the index for the segment with base offset `base`.
-pub(crate) fn index_file(place: &PartitionId, base: i64) -> String {
+pub(crate) fn index_path(place: &PartitionId, base: i64) -> String {
     format!("log/{place}/{base:020}.index")
 }
 
 /// Returns a checksum of the partition's name, which identifies its log.
-pub(crate) fn partition_crc(place: &PartitionId) -> u32 {
+pub(crate) fn partition_name_crc(place: &PartitionId) -> u32 {
     crc32c::crc32c(place.to_string().as_bytes())
 }
 
 impl Segment {
     /// Creates an empty segment, which holds only its header.
-    pub(crate) fn new(base: i64, salt: u32) -> Segment {
-        let bytes = super::frame::FRAME_LEN as u64;
+    pub(crate) fn new(base_offset: i64, salt: u32) -> Segment {
+        let file_len = super::frame::SEGMENT_FRAME_LEN as u64;
         let max_timestamp = i64::MIN;
-        Segment { base, end: base, bytes, max_timestamp, salt, entries: Vec::new() }
+        Segment {
+            base_offset,
+            end_offset: base_offset,
+            file_len,
+            max_timestamp,
+            salt,
+            index_entries: Vec::new(),
+        }
     }
 
     /// Accounts for an appended marker, and indexes it if `interval` bytes have passed since the
     /// last entry.
     pub(crate) fn add_marker(&mut self, interval: u64) {
-        let offset = self.end;
-        let at = self.bytes;
+        let offset = self.end_offset;
+        let at = self.file_len;
         let max_timestamp = self.max_timestamp;
-        self.bytes += super::frame::FRAME_LEN as u64;
-        if self.entries.last().is_none_or(|entry| at - entry.position >= interval) {
-            self.entries.push(IndexEntry { offset, position: at, max_timestamp });
+        self.file_len += super::frame::SEGMENT_FRAME_LEN as u64;
+        if self.index_entries.last().is_none_or(|entry| at - entry.position >= interval) {
+            self.index_entries.push(SegmentIndexEntry { offset, position: at, max_timestamp });
         }
     }
 
     /// Accounts for an appended batch.
-    pub(crate) fn add_batch(&mut self, batch: &Batch) {
-        self.end = batch.last() + 1;
-        self.bytes += batch.len();
+    pub(crate) fn add_batch(&mut self, batch: &RecordBatch) {
+        self.end_offset = batch.last_offset() + 1;
+        self.file_len += batch.len();
         self.max_timestamp = self.max_timestamp.max(batch.header().max_timestamp);
     }
 
     /// Returns the record offset and file position from which to scan for `offset`. The position is
     /// at a marker or after the segment header.
-    pub(crate) fn seek(&self, offset: i64) -> (i64, u64) {
-        let after = self.entries.partition_point(|entry| entry.offset <= offset);
-        let entry = after.checked_sub(1).map(|i| self.entries[i]);
-        entry.map_or((self.base, super::frame::FRAME_LEN as u64), |entry| {
+    pub(crate) fn scan_start_for_offset(&self, offset: i64) -> (i64, u64) {
+        let after = self.index_entries.partition_point(|entry| entry.offset <= offset);
+        let entry = after.checked_sub(1).map(|i| self.index_entries[i]);
+        entry.map_or((self.base_offset, super::frame::SEGMENT_FRAME_LEN as u64), |entry| {
             (entry.offset, entry.position)
         })
     }
 
     /// Returns the offset from which to search for the first record with a timestamp of at least
     /// `ms`.
-    pub(crate) fn seek_time(&self, ms: i64) -> i64 {
-        let after = self.entries.partition_point(|entry| entry.max_timestamp < ms);
-        after.checked_sub(1).map_or(self.base, |i| self.entries[i].offset)
+    pub(crate) fn scan_start_for_time(&self, ms: i64) -> i64 {
+        let after = self.index_entries.partition_point(|entry| entry.max_timestamp < ms);
+        after.checked_sub(1).map_or(self.base_offset, |i| self.index_entries[i].offset)
     }
 
     /// Rewinds the metadata to just before the marker from which a scan for `offset` starts.
     pub(crate) fn rewind_to_marker(&mut self, offset: i64) {
-        let keep = self.entries.partition_point(|entry| entry.offset <= offset);
-        let at = keep.checked_sub(1).map(|i| self.entries[i]);
-        let new = Segment::new(self.base, self.salt);
+        let keep = self.index_entries.partition_point(|entry| entry.offset <= offset);
+        let at = keep.checked_sub(1).map(|i| self.index_entries[i]);
+        let new = Segment::new(self.base_offset, self.salt);
         let (end, bytes, max_timestamp) = at
-            .map_or((new.end, new.bytes, new.max_timestamp), |at| {
+            .map_or((new.end_offset, new.file_len, new.max_timestamp), |at| {
                 (at.offset, at.position, at.max_timestamp)
             });
-        self.entries.truncate(keep.saturating_sub(1));
-        (self.end, self.bytes, self.max_timestamp) = (end, bytes, max_timestamp);
+        self.index_entries.truncate(keep.saturating_sub(1));
+        (self.end_offset, self.file_len, self.max_timestamp) = (end, bytes, max_timestamp);
     }
 
     /// Encodes the index file: a checksum of the rest, salt, offsets, length, largest timestamp,
@@ -125,12 +132,12 @@ impl Segment {
     pub(crate) fn encode(&self, epochs: &[(i32, i64)], producers: &[u8]) -> Vec<u8> {
         let mut out = vec![0; 4];
         out.extend_from_slice(&self.salt.to_be_bytes());
-        out.extend_from_slice(&self.base.to_be_bytes());
-        out.extend_from_slice(&self.end.to_be_bytes());
-        out.extend_from_slice(&self.bytes.to_be_bytes());
+        out.extend_from_slice(&self.base_offset.to_be_bytes());
+        out.extend_from_slice(&self.end_offset.to_be_bytes());
+        out.extend_from_slice(&self.file_len.to_be_bytes());
         out.extend_from_slice(&self.max_timestamp.to_be_bytes());
-        out.extend_from_slice(&(self.entries.len() as u32).to_be_bytes());
-        for entry in &self.entries {
+        out.extend_from_slice(&(self.index_entries.len() as u32).to_be_bytes());
+        for entry in &self.index_entries {
             out.extend_from_slice(&entry.offset.to_be_bytes());
             out.extend_from_slice(&entry.position.to_be_bytes());
             out.extend_from_slice(&entry.max_timestamp.to_be_bytes());
@@ -150,35 +157,42 @@ impl Segment {
     /// applies nothing, if the file is truncated or corrupt.
     pub(crate) fn decode(
         bytes: &[u8],
-        epochs: &mut Epochs,
-        producers: &mut Producers,
+        epochs: &mut LeaderEpochCache,
+        producers: &mut ProducerTable,
     ) -> Option<Segment> {
         let mut from = bytes;
-        let crc = u32::from_be_bytes(take(&mut from)?);
+        let crc = u32::from_be_bytes(take_array(&mut from)?);
         if crc32c::crc32c(from) != crc {
             return None;
         }
-        let salt = u32::from_be_bytes(take(&mut from)?);
-        let mut number = || Some(u64::from_be_bytes(take(&mut from)?));
-        let base = number()? as i64;
-        let end = number()? as i64;
-        let bytes = number()?;
+        let salt = u32::from_be_bytes(take_array(&mut from)?);
+        let mut number = || Some(u64::from_be_bytes(take_array(&mut from)?));
+        let base_offset = number()? as i64;
+        let end_offset = number()? as i64;
+        let file_len = number()?;
         let max_timestamp = number()? as i64;
-        let mut segment = Segment { base, end, bytes, max_timestamp, salt, entries: Vec::new() };
-        for _ in 0..u32::from_be_bytes(take(&mut from)?) {
-            let mut number = || Some(u64::from_be_bytes(take(&mut from)?));
+        let mut segment = Segment {
+            base_offset,
+            end_offset,
+            file_len,
+            max_timestamp,
+            salt,
+            index_entries: Vec::new(),
+        };
+        for _ in 0..u32::from_be_bytes(take_array(&mut from)?) {
+            let mut number = || Some(u64::from_be_bytes(take_array(&mut from)?));
             let offset = number()? as i64;
             let at = number()?;
-            segment.entries.push(IndexEntry {
+            segment.index_entries.push(SegmentIndexEntry {
                 offset,
                 position: at,
                 max_timestamp: number()? as i64,
             });
         }
         let mut known = epochs.clone();
-        for _ in 0..u32::from_be_bytes(take(&mut from)?) {
-            let epoch = i32::from_be_bytes(take(&mut from)?);
-            if !known.assign(epoch, i64::from_be_bytes(take(&mut from)?)) {
+        for _ in 0..u32::from_be_bytes(take_array(&mut from)?) {
+            let epoch = i32::from_be_bytes(take_array(&mut from)?);
+            if !known.assign(epoch, i64::from_be_bytes(take_array(&mut from)?)) {
                 return None;
             }
         }

@@ -11,101 +11,106 @@
 use std::io;
 
 use bytes::Bytes;
-use host::{Disk, OpenMode, is_full};
-use raft_driver::foreign;
+use host::{Disk, OpenMode, is_disk_full};
+use raft_driver::unknown_format_error;
 
 use super::policy::ClosedSegment;
-use super::producers::{Producers, take};
-use super::recover::{Replay, load_closed_segment};
-use super::segment::{index_file, log_dir, log_file};
-use super::truncate::Truncation;
-use super::writer::{LOG_CLASS, Writer, remove};
-use super::{Inner, Log};
+use super::producers::{ProducerTable, take_array};
+use super::recover::{LogReplay, load_closed_segment};
+use super::segment::{index_path, log_dir, segment_path};
+use super::truncate::TruncationRequest;
+use super::writer::{LOG_IO_CLASS, LogWriter, remove_if_exists};
+use super::{LogShared, PartitionLog};
 use crate::event::BrokerEvent;
 use crate::place::PartitionId;
 
 /// The format version of the `start` file.
-const VERSION: u8 = 1;
+const START_FILE_VERSION: u8 = 1;
 
 /// The contents of the `start` file: the log start offset and the state at the first segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Start {
+pub(crate) struct LogStartCheckpoint {
     /// The log start offset.
-    pub(crate) first: i64,
+    pub(crate) start_offset: i64,
     /// The base offset of the first segment.
-    pub(crate) base: i64,
-    /// The leader epoch of the record before `base`, and that epoch's start offset.
-    epoch: Option<(i32, i64)>,
-    /// Whether earlier producers may be missing from `producers`.
+    pub(crate) first_segment_base: i64,
+    /// The leader epoch of the record before `first_segment_base`, and that epoch's start offset.
+    preceding_epoch: Option<(i32, i64)>,
+    /// Whether earlier producers may be missing from `encoded_producers`.
     producers_incomplete: bool,
-    /// The encoded producer state at `base`.
-    producers: Vec<u8>,
+    /// The encoded producer state at `first_segment_base`.
+    encoded_producers: Vec<u8>,
 }
 
 /// Returns the path of the `start` file.
-pub(super) fn start_file(place: &PartitionId) -> String {
+pub(super) fn start_file_path(place: &PartitionId) -> String {
     log_dir(place) + "start"
 }
 
 /// Returns the temporary path of the `start` file while it is written.
-fn temp_start_file(place: &PartitionId) -> String {
-    start_file(place) + ".begun"
+fn temp_start_file_path(place: &PartitionId) -> String {
+    start_file_path(place) + ".begun"
 }
 
-fn damaged(place: &PartitionId) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", start_file(place)))
+fn corrupt_start_file_error(place: &PartitionId) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", start_file_path(place)))
 }
 
-impl Start {
+impl LogStartCheckpoint {
     /// Captures the state of a replay that has reached `base`.
-    fn from_replay(replay: &Replay, first: i64, base: i64) -> Start {
-        let epoch = replay.epochs.latest();
-        let incomplete = replay.producers.incomplete;
-        Start {
-            first,
-            base,
-            epoch,
+    fn from_replay(replay: &LogReplay, start_offset: i64, base: i64) -> LogStartCheckpoint {
+        let preceding_epoch = replay.epochs.latest_entry();
+        let incomplete = replay.producers.may_be_incomplete;
+        LogStartCheckpoint {
+            start_offset,
+            first_segment_base: base,
+            preceding_epoch,
             producers_incomplete: incomplete,
-            producers: replay.producers.encode(),
+            encoded_producers: replay.producers.encode(),
         }
     }
 
     /// Returns the start state of an empty log that starts at `base`.
-    fn empty_at(base: i64) -> Start {
-        Start { first: base, base, producers_incomplete: base > 0, ..Start::default() }
+    fn empty_at(base: i64) -> LogStartCheckpoint {
+        LogStartCheckpoint {
+            start_offset: base,
+            first_segment_base: base,
+            producers_incomplete: base > 0,
+            ..LogStartCheckpoint::default()
+        }
     }
 
     /// Lowers the log start offset to `end` if it is higher, and saves it. Records appended after a
     /// lost tail are new and must not count as deleted.
-    pub(super) async fn clamp_to(
+    pub(super) async fn clamp_and_save(
         self,
         end: i64,
         disk: &Disk,
         place: &PartitionId,
-    ) -> io::Result<Start> {
-        if self.first <= end {
+    ) -> io::Result<LogStartCheckpoint> {
+        if self.start_offset <= end {
             return Ok(self);
         }
-        let start = Start { first: end, ..self };
+        let start = LogStartCheckpoint { start_offset: end, ..self };
         match start.write(disk, place).await {
-            Err(error) if !is_full(&error) => Err(error),
+            Err(error) if !is_disk_full(&error) => Err(error),
             _ => Ok(start),
         }
     }
 
     /// Returns the initial state for replaying the segments.
-    pub(super) fn replay(
+    pub(super) fn to_replay(
         &self,
         place: &PartitionId,
-        mut producers: Producers,
-    ) -> io::Result<Replay> {
-        let known = &mut &self.producers[..];
+        mut producers: ProducerTable,
+    ) -> io::Result<LogReplay> {
+        let known = &mut &self.encoded_producers[..];
         if !known.is_empty() && producers.decode(known).is_none() {
-            return Err(damaged(place));
+            return Err(corrupt_start_file_error(place));
         }
-        producers.incomplete = self.producers_incomplete;
-        let mut replay = Replay::new(place, producers);
-        if let Some((epoch, epoch_start)) = self.epoch {
+        producers.may_be_incomplete = self.producers_incomplete;
+        let mut replay = LogReplay::new(place, producers);
+        if let Some((epoch, epoch_start)) = self.preceding_epoch {
             replay.epochs.assign(epoch, epoch_start);
         }
         Ok(replay)
@@ -115,13 +120,13 @@ impl Start {
     /// the epoch and the producers.
     fn encode(&self) -> Vec<u8> {
         let mut out = vec![0; 4];
-        out.extend_from_slice(&[VERSION, u8::from(self.producers_incomplete)]);
-        out.extend_from_slice(&self.first.to_be_bytes());
-        out.extend_from_slice(&self.base.to_be_bytes());
-        let (epoch, epoch_start) = self.epoch.unwrap_or((-1, -1));
+        out.extend_from_slice(&[START_FILE_VERSION, u8::from(self.producers_incomplete)]);
+        out.extend_from_slice(&self.start_offset.to_be_bytes());
+        out.extend_from_slice(&self.first_segment_base.to_be_bytes());
+        let (epoch, epoch_start) = self.preceding_epoch.unwrap_or((-1, -1));
         out.extend_from_slice(&epoch.to_be_bytes());
         out.extend_from_slice(&epoch_start.to_be_bytes());
-        out.extend_from_slice(&self.producers);
+        out.extend_from_slice(&self.encoded_producers);
         let crc = crc32c::crc32c(&out[4..]);
         out[..4].copy_from_slice(&crc.to_be_bytes());
         out
@@ -129,177 +134,190 @@ impl Start {
 
     /// Returns `None` if the data is truncated or corrupt, and an error if another version wrote
     /// it.
-    fn decode(mut from: &[u8]) -> Option<io::Result<Start>> {
-        let crc = u32::from_be_bytes(take(&mut from)?);
+    fn decode(mut from: &[u8]) -> Option<io::Result<LogStartCheckpoint>> {
+        let crc = u32::from_be_bytes(take_array(&mut from)?);
         if crc32c::crc32c(from) != crc {
             return None;
         }
-        let [version, incomplete] = take(&mut from)?;
-        if version != VERSION {
-            return Some(Err(foreign("the start of a log")));
+        let [version, incomplete] = take_array(&mut from)?;
+        if version != START_FILE_VERSION {
+            return Some(Err(unknown_format_error("the start of a log")));
         }
-        let first = i64::from_be_bytes(take(&mut from)?);
-        let base = i64::from_be_bytes(take(&mut from)?);
-        let epoch = (i32::from_be_bytes(take(&mut from)?), i64::from_be_bytes(take(&mut from)?));
-        let epoch = Some(epoch).filter(|(epoch, _)| *epoch >= 0);
-        Some(Ok(Start {
-            first,
-            base,
-            epoch,
+        let start_offset = i64::from_be_bytes(take_array(&mut from)?);
+        let first_segment_base = i64::from_be_bytes(take_array(&mut from)?);
+        let epoch = (
+            i32::from_be_bytes(take_array(&mut from)?),
+            i64::from_be_bytes(take_array(&mut from)?),
+        );
+        let preceding_epoch = Some(epoch).filter(|(epoch, _)| *epoch >= 0);
+        Some(Ok(LogStartCheckpoint {
+            start_offset,
+            first_segment_base,
+            preceding_epoch,
             producers_incomplete: incomplete != 0,
-            producers: from.to_vec(),
+            encoded_producers: from.to_vec(),
         }))
     }
 
     /// Reads the partition's `start` file.
-    pub(super) async fn read(disk: &Disk, place: &PartitionId) -> io::Result<Start> {
-        let name = start_file(place);
+    pub(super) async fn read(disk: &Disk, place: &PartitionId) -> io::Result<LogStartCheckpoint> {
+        let name = start_file_path(place);
         let file = disk.open(&name, OpenMode::Existing).await?;
         let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
-        Start::decode(&bytes).unwrap_or_else(|| Err(damaged(place)))
+        LogStartCheckpoint::decode(&bytes).unwrap_or_else(|| Err(corrupt_start_file_error(place)))
     }
 
     /// Replaces the `start` file atomically and durably.
     pub(super) async fn write(&self, disk: &Disk, place: &PartitionId) -> io::Result<()> {
-        let name = start_file(place);
-        let temp = temp_start_file(place);
+        let name = start_file_path(place);
+        let temp = temp_start_file_path(place);
         let file = disk.open(&temp, OpenMode::Fresh).await?;
-        file.append(LOG_CLASS, Bytes::from(self.encode()).into()).await?;
-        file.sync(LOG_CLASS).await?;
+        file.append(LOG_IO_CLASS, Bytes::from(self.encode()).into()).await?;
+        file.sync(LOG_IO_CLASS).await?;
         disk.rename(&temp, &name).await?;
         disk.sync_dir().await
     }
 }
 
-impl Inner {
+impl LogShared {
     /// Loads the leader epoch and producer state at the first segment's base offset.
-    pub(super) async fn replay(&self) -> io::Result<Replay> {
+    pub(super) async fn load_initial_replay(&self) -> io::Result<LogReplay> {
         let (producers, base) = {
-            let state = self.state();
-            (state.producers.emptied(), state.base)
+            let state = self.lock_state();
+            (state.producers.empty_copy(), state.first_segment_base)
         };
         let start = match base {
-            0 => Start::default(),
-            _ => Start::read(&self.host.disk(), &self.place).await?,
+            0 => LogStartCheckpoint::default(),
+            _ => LogStartCheckpoint::read(&self.host.disk(), &self.partition_id).await?,
         };
-        start.replay(&self.place, producers)
+        start.to_replay(&self.partition_id, producers)
     }
 
     /// Advances the log start offset to `first`, but not beyond the durable offset, and deletes the
     /// earlier segments.
-    pub(super) async fn advance_start(&self, first: i64) -> io::Result<()> {
+    pub(super) async fn advance_start_offset(&self, first: i64) -> io::Result<()> {
         let _guard = self.segments_lock.lock().await;
         let (first, base, obsolete) = {
-            let state = self.state();
-            let first = first.min(state.durable).max(state.start);
+            let state = self.lock_state();
+            let first = first.min(state.durable_offset).max(state.start_offset);
             // A closed log's directory may soon be reused by another log.
-            if !state.has_data_to_delete(first) || state.stop_reason().is_some() {
+            if !state.has_data_to_delete(first) || state.append_error_kind().is_some() {
                 return Ok(());
             }
-            let first_kept = state.segments.partition_point(|s| s.base <= first).saturating_sub(1);
-            let obsolete: Vec<i64> = state.segments[..first_kept].iter().map(|s| s.base).collect();
-            (first, state.segments.get(first_kept).map_or(state.base, |s| s.base), obsolete)
+            let first_kept =
+                state.segments.partition_point(|s| s.base_offset <= first).saturating_sub(1);
+            let obsolete: Vec<i64> =
+                state.segments[..first_kept].iter().map(|s| s.base_offset).collect();
+            (
+                first,
+                state.segments.get(first_kept).map_or(state.first_segment_base, |s| s.base_offset),
+                obsolete,
+            )
         };
         let disk = self.host.disk();
-        let place = &self.place;
-        let mut replay = self.replay().await?;
+        let place = &self.partition_id;
+        let mut replay = self.load_initial_replay().await?;
         for base in &obsolete {
             load_closed_segment(
                 &disk,
                 &self.thread,
                 place,
-                (*base, self.index_interval),
+                (*base, self.index_interval_bytes),
                 &mut replay,
             )
             .await?;
         }
-        let start = Start::from_replay(&replay, first, base);
+        let start = LogStartCheckpoint::from_replay(&replay, first, base);
         match start.write(&disk, place).await {
-            Err(error) if is_full(&error) && !obsolete.is_empty() => {
+            Err(error) if is_disk_full(&error) && !obsolete.is_empty() => {
                 // Deleting an index frees enough space, because it holds as many producers. It is
                 // rebuilt if the retry fails too.
                 for base in &obsolete {
-                    remove(&disk, &index_file(place, *base)).await?;
+                    remove_if_exists(&disk, &index_path(place, *base)).await?;
                 }
                 start.write(&disk, place).await?;
             }
             written => written?,
         }
-        self.state().set_start(first, base);
+        self.lock_state().set_start_offsets(first, base);
         self.host.emit(BrokerEvent::LogStarts { place: place.clone(), start: first });
         // Reads in progress have their segment open and are unaffected.
-        drop_segments(&disk, place, obsolete.iter()).await
+        delete_segments(&disk, place, obsolete.iter()).await
     }
 
     /// Deletes all records and restarts the log at `base`. Runs on the commit task.
-    pub(super) async fn reset_to(&self, writer: &mut Writer, base: i64) -> io::Result<()> {
+    pub(super) async fn reset_to(&self, writer: &mut LogWriter, base: i64) -> io::Result<()> {
         let _guard = self.segments_lock.lock().await;
         let obsolete: Vec<i64> = {
-            let mut state = self.state();
+            let mut state = self.lock_state();
             assert!(
                 state.can_reset_to(base),
                 "cannot reset {}: it has records at or after offset {base}",
-                self.place
+                self.partition_id
             );
-            let before = state.base;
+            let before = state.first_segment_base;
             state.truncate_cache(before);
-            state.segments.iter().map(|s| s.base).collect()
+            state.segments.iter().map(|s| s.base_offset).collect()
         };
-        writer.active = None;
+        writer.active_segment = None;
         // Keep one file in the directory. Otherwise recovery would treat the log as new and skip
         // the directory fsync.
-        match writer.disk.open(&temp_start_file(&self.place), OpenMode::CreateIfMissing).await {
+        match writer
+            .disk
+            .open(&temp_start_file_path(&self.partition_id), OpenMode::CreateIfMissing)
+            .await
+        {
             // Deleting the segments will free space.
-            Err(error) if !is_full(&error) => return Err(error),
+            Err(error) if !is_disk_full(&error) => return Err(error),
             _ => {}
         }
-        drop_segments(&writer.disk, &self.place, obsolete.iter().rev()).await?;
-        Start::empty_at(base).write(&writer.disk, &self.place).await?;
-        let mut state = self.state();
-        state.producers = state.producers.emptied();
-        state.producers.incomplete = base > 0;
+        delete_segments(&writer.disk, &self.partition_id, obsolete.iter().rev()).await?;
+        LogStartCheckpoint::empty_at(base).write(&writer.disk, &self.partition_id).await?;
+        let mut state = self.lock_state();
+        state.producers = state.producers.empty_copy();
+        state.producers.may_be_incomplete = base > 0;
         state.reset(base);
         drop(state);
-        self.host.emit(BrokerEvent::LogStarts { place: self.place.clone(), start: base });
+        self.host.emit(BrokerEvent::LogStarts { place: self.partition_id.clone(), start: base });
         Ok(())
     }
 }
 
 /// Deletes the segments with the given base offsets and their indexes, in order.
-pub(super) async fn drop_segments(
+pub(super) async fn delete_segments(
     disk: &Disk,
     place: &PartitionId,
     bases: impl Iterator<Item = &i64>,
 ) -> io::Result<()> {
     for base in bases {
-        remove(disk, &index_file(place, *base)).await?;
-        remove(disk, &log_file(place, *base)).await?;
+        remove_if_exists(disk, &index_path(place, *base)).await?;
+        remove_if_exists(disk, &segment_path(place, *base)).await?;
     }
     Ok(())
 }
 
-impl Log {
+impl PartitionLog {
     /// The log start offset.
-    pub(crate) fn start(&self) -> i64 {
-        let state = self.inner.state();
+    pub(crate) fn start_offset(&self) -> i64 {
+        let state = self.inner.lock_state();
         // A truncation may be in progress.
-        state.start.min(state.end)
+        state.start_offset.min(state.end_offset)
     }
 
     /// The base offset of the first segment. An empty follower starts replicating here.
-    pub(crate) fn base(&self) -> i64 {
-        self.inner.state().base
+    pub(crate) fn first_segment_base(&self) -> i64 {
+        self.inner.lock_state().first_segment_base
     }
 
     /// Whether the leader epoch of the record before the first segment is known.
     pub(crate) fn has_epoch_before_base(&self) -> bool {
-        let state = self.inner.state();
-        state.base == 0 || state.epochs.at(state.base - 1) >= 0
+        let state = self.inner.lock_state();
+        state.first_segment_base == 0 || state.epochs.epoch_at(state.first_segment_base - 1) >= 0
     }
 
     /// Returns the closed segments, oldest first, and the total size of all segments in bytes.
     pub(crate) fn closed_segments(&self) -> (Vec<ClosedSegment>, u64) {
-        self.inner.state().closed_segments()
+        self.inner.lock_state().closed_segments()
     }
 
     /// Deletes the records before `first`, but not beyond the durable offset. The new log start
@@ -307,15 +325,15 @@ impl Log {
     ///
     /// # Errors
     /// Any disk error. The log then keeps its previous start offset.
-    pub(crate) async fn advance_start(&self, first: i64) -> io::Result<()> {
-        if !self.inner.state().has_data_to_delete(first) {
+    pub(crate) async fn advance_start_offset(&self, first: i64) -> io::Result<()> {
+        if !self.inner.lock_state().has_data_to_delete(first) {
             return Ok(());
         }
         let (tx, rx) = tokio::sync::oneshot::channel();
         let inner = self.inner.clone();
         // Run in a separate task, because the caller may be cancelled partway.
         drop(self.inner.thread.spawn("log_start", async move {
-            let _ = tx.send(inner.advance_start(first).await);
+            let _ = tx.send(inner.advance_start_offset(first).await);
         }));
         rx.await.unwrap_or_else(|_| Err(io::Error::other("the log has ended")))
     }
@@ -326,9 +344,15 @@ impl Log {
     /// `InvalidInput` if the log has records at or after `base`. Also fails if the log has failed
     /// or is closed.
     pub(crate) async fn reset_to(&self, base: i64) -> io::Result<()> {
-        if !self.inner.state().can_reset_to(base) {
+        if !self.inner.lock_state().can_reset_to(base) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        self.request_truncation(|done| Truncation { to: base, reset: true, done }).await.map(drop)
+        self.request_truncation(|result_sender| TruncationRequest {
+            new_end_offset: base,
+            discards_whole_log: true,
+            result_sender,
+        })
+        .await
+        .map(drop)
     }
 }

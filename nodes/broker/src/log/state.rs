@@ -11,101 +11,101 @@ use std::io::ErrorKind;
 use host::{Mono, Reservation};
 use tokio::sync::oneshot;
 
-use super::epochs::Epochs;
-use super::frame::FRAME_LEN;
-use super::policy::{ClosedSegment, Policy};
-use super::producers::Producers;
+use super::epochs::LeaderEpochCache;
+use super::frame::SEGMENT_FRAME_LEN;
+use super::policy::{ClosedSegment, LogPolicy};
+use super::producers::ProducerTable;
 use super::recent::{CacheBudget, CacheUsage};
 use super::segment::Segment;
-use super::start::Start;
-use super::truncate::Truncation;
-use crate::batch::Batch;
+use super::start::LogStartCheckpoint;
+use super::truncate::TruncationRequest;
+use crate::batch::RecordBatch;
 
 /// The maximum bytes of recent batches cached per log, within the broker's budget. Unwritten
 /// batches are always kept.
-const MAX_CACHED_BYTES: u64 = 8 << 20;
+const MAX_CACHED_BYTES_PER_LOG: u64 = 8 << 20;
 /// The granularity of the log's memory reservation, in bytes.
-const RESERVATION_STEP: u64 = 256 << 10;
+const RESERVATION_STEP_BYTES: u64 = 256 << 10;
 /// The approximate memory overhead of a cached batch, for its header and two slices.
-const BATCH_OVERHEAD: u64 = 192;
+const CACHED_BATCH_OVERHEAD: u64 = 192;
 /// Batches shorter than this are copied, so that they do not keep their request's buffer in memory.
-const COPY_THRESHOLD: u64 = 2 << 10;
+const BATCH_COPY_THRESHOLD: u64 = 2 << 10;
 
 /// The in-memory state of a log.
 #[derive(Default)]
-pub(crate) struct State {
+pub(crate) struct LogState {
     /// The retention and segment policy.
-    pub(crate) policy: Policy,
+    pub(crate) policy: LogPolicy,
     /// The log start offset.
-    pub(crate) start: i64,
+    pub(crate) start_offset: i64,
     /// The base offset of the first segment.
-    pub(crate) base: i64,
+    pub(crate) first_segment_base: i64,
     /// The log end offset: one past the last record.
-    pub(crate) end: i64,
+    pub(crate) end_offset: i64,
     /// The offset after the last record written to the file.
-    pub(crate) written: i64,
+    pub(crate) written_offset: i64,
     /// The offset after the last durable record.
-    pub(crate) durable: i64,
-    /// The most recent batches, contiguous up to `end`.
-    pub(crate) recent: VecDeque<Batch>,
-    recent_bytes: u64,
-    /// The number of batches at the back of `recent` that are queued for the commit task.
-    pub(crate) queued: usize,
+    pub(crate) durable_offset: i64,
+    /// The most recent batches, contiguous up to `end_offset`.
+    pub(crate) cached_batches: VecDeque<RecordBatch>,
+    cached_bytes: u64,
+    /// The number of batches at the back of `cached_batches` that are queued for the commit task.
+    pub(crate) queued_batch_count: usize,
     /// The total size of the queued batches.
     pub(crate) queued_bytes: u64,
     /// The time at which the first queued batch was appended.
     pub(crate) queued_since: Mono,
-    pub(crate) epochs: Epochs,
-    pub(crate) producers: Producers,
+    pub(crate) epochs: LeaderEpochCache,
+    pub(crate) producers: ProducerTable,
     pub(crate) segments: Vec<Segment>,
     /// Pending segment rolls, each with the new base offset and the encoded producer state before
     /// it.
-    pub(crate) rolls: VecDeque<(i64, Vec<u8>)>,
+    pub(crate) pending_rolls: VecDeque<(i64, Vec<u8>)>,
     /// The length that the last segment will have once all queued batches are written.
-    pub(crate) projected_len: u64,
+    pub(crate) projected_segment_len: u64,
     /// Incremented when a truncation starts and again when it ends, so it is odd during one.
     pub(crate) truncation_seq: u64,
-    pub(crate) pending_truncation: Option<Truncation>,
+    pub(crate) pending_truncation: Option<TruncationRequest>,
     /// Whether the disk is full.
     pub(crate) disk_full: bool,
     /// The error of the write or fsync that failed the log.
-    pub(crate) failed: Option<(ErrorKind, String)>,
+    pub(crate) failure: Option<(ErrorKind, String)>,
     pub(crate) closed: bool,
     /// Tasks that wait for an offset to become durable.
-    pub(crate) waiters: Vec<(i64, oneshot::Sender<()>)>,
-    reservation: Option<Reservation>,
+    pub(crate) durability_waiters: Vec<(i64, oneshot::Sender<()>)>,
+    memory_reservation: Option<Reservation>,
     /// This log's usage of the broker's batch cache budget, and whether that budget is exceeded.
     cache_usage: Option<CacheUsage>,
-    over_budget: bool,
+    cache_over_budget: bool,
 }
 
-impl State {
+impl LogState {
     /// Creates the state of a recovered log, whose records are all on disk.
     pub(crate) fn new(
-        start: Start,
+        start: LogStartCheckpoint,
         segments: Vec<Segment>,
-        epochs: Epochs,
-        producers: Producers,
-    ) -> State {
-        let end = segments.last().map_or(start.base, |s| s.end);
-        State {
-            start: start.first,
-            base: start.base,
-            end,
-            written: end,
-            durable: end,
+        epochs: LeaderEpochCache,
+        producers: ProducerTable,
+    ) -> LogState {
+        let end_offset = segments.last().map_or(start.first_segment_base, |s| s.end_offset);
+        LogState {
+            start_offset: start.start_offset,
+            first_segment_base: start.first_segment_base,
+            end_offset,
+            written_offset: end_offset,
+            durable_offset: end_offset,
             queued_since: Mono::NEVER,
             epochs,
             producers,
-            projected_len: segments.last().map_or(u64::MAX, |s| s.bytes),
+            projected_segment_len: segments.last().map_or(u64::MAX, |s| s.file_len),
             segments,
-            ..State::default()
+            ..LogState::default()
         }
     }
 
     /// Attaches the reservation through which cached batches count towards the host's memory.
-    pub(crate) fn with_reservation(self, reservation: Option<Reservation>) -> State {
-        State { reservation, ..self }
+    pub(crate) fn with_reservation(self, memory_reservation: Option<Reservation>) -> LogState {
+        LogState { memory_reservation, ..self }
     }
 
     /// Attaches the log to the broker's batch cache budget.
@@ -116,58 +116,66 @@ impl State {
     /// Returns the batch cache budget if this log pushed it over its limit, and clears the flag.
     /// Call once after each change.
     pub(crate) fn take_exceeded_budget(&mut self) -> Option<CacheBudget> {
-        let over_budget = std::mem::take(&mut self.over_budget);
+        let over_budget = std::mem::take(&mut self.cache_over_budget);
         self.cache_usage.as_ref().filter(|_| over_budget).map(|share| share.budget().clone())
     }
 
     /// The offset of the first cached batch.
-    pub(crate) fn recent_from(&self) -> i64 {
-        self.recent.front().map_or(self.end, Batch::first)
+    pub(crate) fn first_cached_offset(&self) -> i64 {
+        self.cached_batches.front().map_or(self.end_offset, RecordBatch::first_offset)
     }
 
     /// Returns the error kind for new appends if the log has failed or is closed.
-    pub(crate) fn stop_reason(&self) -> Option<ErrorKind> {
+    pub(crate) fn append_error_kind(&self) -> Option<ErrorKind> {
         let closed = self.closed.then_some(ErrorKind::BrokenPipe);
-        self.failed.as_ref().map(|(kind, _)| *kind).or(closed)
+        self.failure.as_ref().map(|(kind, _)| *kind).or(closed)
     }
 
     /// Queues a batch that starts at the log end offset. The caller has checked its leader epoch.
-    pub(crate) fn push(&mut self, batch: &Batch, now: impl FnOnce() -> Mono) {
-        assert_eq!(batch.first(), self.end, "a batch must start at the log end offset");
-        let known = self.epochs.assign(batch.header().leader_epoch, batch.first());
+    pub(crate) fn enqueue_batch(&mut self, batch: &RecordBatch, now: impl FnOnce() -> Mono) {
+        assert_eq!(
+            batch.first_offset(),
+            self.end_offset,
+            "a batch must start at the log end offset"
+        );
+        let known = self.epochs.assign(batch.header().leader_epoch, batch.first_offset());
         assert!(
             known,
             "a batch with leader epoch {} follows epoch {}",
             batch.header().leader_epoch,
-            self.epochs.last()
+            self.epochs.latest_epoch()
         );
         // A marker may precede each batch.
-        let bytes = batch.len() + FRAME_LEN as u64;
-        if self.projected_len.saturating_add(bytes) > self.policy.segment_bytes
-            && self.projected_len > FRAME_LEN as u64
+        let bytes = batch.len() + SEGMENT_FRAME_LEN as u64;
+        if self.projected_segment_len.saturating_add(bytes) > self.policy.segment_bytes
+            && self.projected_segment_len > SEGMENT_FRAME_LEN as u64
         {
-            self.rolls.push_back((batch.first(), self.producers.encode()));
-            self.projected_len = FRAME_LEN as u64;
+            self.pending_rolls.push_back((batch.first_offset(), self.producers.encode()));
+            self.projected_segment_len = SEGMENT_FRAME_LEN as u64;
         }
-        self.projected_len += bytes;
-        if self.queued == 0 {
+        self.projected_segment_len += bytes;
+        if self.queued_batch_count == 0 {
             self.queued_since = now();
         }
-        self.queued += 1;
+        self.queued_batch_count += 1;
         self.queued_bytes += batch.len();
-        self.end = batch.last() + 1;
-        self.recent_bytes += batch.len();
-        let short = batch.len() < COPY_THRESHOLD;
-        self.recent.push_back(if short { batch.detached() } else { batch.clone() });
+        self.end_offset = batch.last_offset() + 1;
+        self.cached_bytes += batch.len();
+        let short = batch.len() < BATCH_COPY_THRESHOLD;
+        self.cached_batches.push_back(if short { batch.deep_copy() } else { batch.clone() });
         self.trim_cache();
     }
 
     /// Dequeues the next commit's batches: up to `max_batches` and `max_bytes`, but at least one.
-    pub(crate) fn take(&mut self, max_batches: u64, max_bytes: u64) -> Vec<Batch> {
-        let first = self.recent.len() - self.queued;
+    pub(crate) fn dequeue_for_commit(
+        &mut self,
+        max_batches: u64,
+        max_bytes: u64,
+    ) -> Vec<RecordBatch> {
+        let first = self.cached_batches.len() - self.queued_batch_count;
         let mut taken = Vec::new();
         let mut bytes = 0;
-        for batch in self.recent.range(first..) {
+        for batch in self.cached_batches.range(first..) {
             if !taken.is_empty()
                 && (taken.len() as u64 >= max_batches || bytes + batch.len() > max_bytes)
             {
@@ -176,64 +184,68 @@ impl State {
             bytes += batch.len();
             taken.push(batch.clone());
         }
-        self.queued -= taken.len();
+        self.queued_batch_count -= taken.len();
         self.queued_bytes -= bytes;
         taken
     }
 
     /// Requeues batches that were dequeued but not written.
-    pub(crate) fn requeue(&mut self, batches: &[Batch]) {
-        self.queued += batches.len();
-        self.queued_bytes += batches.iter().map(Batch::len).sum::<u64>();
+    pub(crate) fn requeue(&mut self, batches: &[RecordBatch]) {
+        self.queued_batch_count += batches.len();
+        self.queued_bytes += batches.iter().map(RecordBatch::len).sum::<u64>();
     }
 
     /// Evicts old written batches down to the per-log cache limit.
     pub(crate) fn trim_cache(&mut self) {
-        self.evict_down_to(MAX_CACHED_BYTES);
+        self.evict_down_to(MAX_CACHED_BYTES_PER_LOG);
         self.update_memory_usage();
     }
 
     /// Evicts `bytes` bytes of written batches, or as many as there are.
-    pub(crate) fn evict(&mut self, bytes: u64) {
-        self.evict_down_to(self.recent_bytes.saturating_sub(bytes));
+    pub(crate) fn evict_cached_bytes(&mut self, bytes: u64) {
+        self.evict_down_to(self.cached_bytes.saturating_sub(bytes));
         self.update_memory_usage();
     }
 
     fn evict_down_to(&mut self, bytes: u64) {
-        while self.recent_bytes > bytes
-            && let Some(oldest) = self.recent.front()
-            && oldest.last() < self.written
+        while self.cached_bytes > bytes
+            && let Some(oldest) = self.cached_batches.front()
+            && oldest.last_offset() < self.written_offset
         {
-            self.recent_bytes -= oldest.len();
-            self.recent.pop_front();
+            self.cached_bytes -= oldest.len();
+            self.cached_batches.pop_front();
         }
     }
 
     fn update_memory_usage(&mut self) {
-        let wanted = self.recent_bytes.next_multiple_of(RESERVATION_STEP);
-        if self.reservation.as_mut().is_some_and(|claim| claim.set(wanted).is_err()) {
+        let wanted = self.cached_bytes.next_multiple_of(RESERVATION_STEP_BYTES);
+        if self.memory_reservation.as_mut().is_some_and(|claim| claim.resize(wanted).is_err()) {
             // Out of memory. Evict all written batches, which can be read from disk.
             self.evict_down_to(0);
         }
-        let held = self.recent_bytes + BATCH_OVERHEAD * self.recent.len() as u64;
-        self.over_budget |= self.cache_usage.as_mut().is_some_and(|share| share.set(held));
+        let held = self.cached_bytes + CACHED_BATCH_OVERHEAD * self.cached_batches.len() as u64;
+        self.cache_over_budget |=
+            self.cache_usage.as_mut().is_some_and(|share| share.set_cached_bytes(held));
     }
 
     /// Drops the cached batches that contain `end` or later offsets. If `end` is inside a batch,
     /// the log then ends before `end`.
     pub(crate) fn truncate_cache(&mut self, end: i64) {
         self.truncation_seq += 1;
-        while let Some(last) = self.recent.back()
-            && last.last() >= end
+        while let Some(last) = self.cached_batches.back()
+            && last.last_offset() >= end
         {
-            self.recent_bytes -= last.len();
-            if self.queued > 0 {
-                self.queued -= 1;
+            self.cached_bytes -= last.len();
+            if self.queued_batch_count > 0 {
+                self.queued_batch_count -= 1;
                 self.queued_bytes -= last.len();
             }
-            self.recent.pop_back();
+            self.cached_batches.pop_back();
         }
-        self.end = self.recent.back().map_or(self.end.min(end), |last| last.last() + 1);
+        self.end_offset = self
+            .cached_batches
+            .back()
+            .map_or(self.end_offset.min(end), |last| last.last_offset() + 1);
     }
 
     /// Whether a truncation is in progress. Files may then be shorter than the index indicates.
@@ -245,14 +257,15 @@ impl State {
     /// truncated and all batches are written.
     pub(crate) fn finish_truncation(&mut self, end: i64) {
         assert!(
-            self.recent.back().is_none_or(|last| last.last() + 1 == end),
+            self.cached_batches.back().is_none_or(|last| last.last_offset() + 1 == end),
             "cached batches must end at offset {end}"
         );
-        (self.end, self.written, self.durable) = (end, end, self.durable.min(end));
+        (self.end_offset, self.written_offset, self.durable_offset) =
+            (end, end, self.durable_offset.min(end));
         self.epochs.truncate_from_end(end);
-        self.rolls.clear();
-        self.projected_len = self.segments.last().map_or(u64::MAX, |s| s.bytes);
-        self.waiters.retain(|(wanted, _)| *wanted <= end);
+        self.pending_rolls.clear();
+        self.projected_segment_len = self.segments.last().map_or(u64::MAX, |s| s.file_len);
+        self.durability_waiters.retain(|(wanted, _)| *wanted <= end);
         self.truncation_seq += 1;
         self.update_memory_usage();
     }
@@ -260,30 +273,33 @@ impl State {
     /// Whether advancing the log start offset to `first` would delete anything. That can be
     /// records, or a segment that was still active when its last record was deleted.
     pub(crate) fn has_data_to_delete(&self, first: i64) -> bool {
-        first > self.start || self.segments.get(1).is_some_and(|next| next.base <= self.start)
+        first > self.start_offset
+            || self.segments.get(1).is_some_and(|next| next.base_offset <= self.start_offset)
     }
 
     /// Sets the log start offset and the first segment's base offset. Both are already on disk.
-    pub(crate) fn set_start(&mut self, start: i64, base: i64) {
-        (self.start, self.base) = (start, base);
-        self.segments.retain(|segment| segment.base >= base);
+    pub(crate) fn set_start_offsets(&mut self, start: i64, base: i64) {
+        (self.start_offset, self.first_segment_base) = (start, base);
+        self.segments.retain(|segment| segment.base_offset >= base);
         self.epochs.truncate_from_start(base);
-        while let Some(oldest) = self.recent.front().filter(|oldest| oldest.last() < base) {
-            self.recent_bytes -= oldest.len();
-            self.recent.pop_front();
+        while let Some(oldest) =
+            self.cached_batches.front().filter(|oldest| oldest.last_offset() < base)
+        {
+            self.cached_bytes -= oldest.len();
+            self.cached_batches.pop_front();
         }
         self.update_memory_usage();
     }
 
     /// Whether a reset to `base` would discard only records before `base`.
     pub(crate) fn can_reset_to(&self, base: i64) -> bool {
-        base >= self.end || self.end == self.base
+        base >= self.end_offset || self.end_offset == self.first_segment_base
     }
 
     /// Resets the state to an empty log that starts at `base`.
     pub(crate) fn reset(&mut self, base: i64) {
-        (self.start, self.base) = (base, base);
-        (self.segments, self.epochs) = (Vec::new(), Epochs::default());
+        (self.start_offset, self.first_segment_base) = (base, base);
+        (self.segments, self.epochs) = (Vec::new(), LeaderEpochCache::default());
         self.finish_truncation(base);
         self.advance_durable(base);
     }
@@ -291,16 +307,21 @@ impl State {
     /// Returns the closed segments and the total size of all segments in bytes.
     pub(crate) fn closed_segments(&self) -> (Vec<ClosedSegment>, u64) {
         let closed = self.segments.split_last().map_or(&[][..], |(_, closed)| closed);
-        let one =
-            |s: &Segment| ClosedSegment { base: s.base, end: s.end, bytes: s.bytes, salt: s.salt };
-        (closed.iter().map(one).collect(), self.segments.iter().map(|s| s.bytes).sum())
+        let one = |s: &Segment| ClosedSegment {
+            base_offset: s.base_offset,
+            end_offset: s.end_offset,
+            file_len: s.file_len,
+            salt: s.salt,
+        };
+        (closed.iter().map(one).collect(), self.segments.iter().map(|s| s.file_len).sum())
     }
 
     /// Advances the durable offset to `end` and wakes the waiters that it satisfies.
     pub(crate) fn advance_durable(&mut self, end: i64) {
-        self.durable = self.durable.max(end.min(self.end));
-        let durable = self.durable;
-        for (_, waiter) in self.waiters.extract_if(.., |(wanted, _)| *wanted <= durable) {
+        self.durable_offset = self.durable_offset.max(end.min(self.end_offset));
+        let durable = self.durable_offset;
+        for (_, waiter) in self.durability_waiters.extract_if(.., |(wanted, _)| *wanted <= durable)
+        {
             let _ = waiter.send(());
         }
     }

@@ -8,103 +8,116 @@ use bytes::Bytes;
 use host::{Mutex, Thread};
 use proptest::prelude::*;
 
-use super::epochs::Epochs;
-use super::producers::Producers;
+use super::epochs::LeaderEpochCache;
+use super::producers::ProducerTable;
 use super::*;
-use crate::batch::{Codec, Limits, Origin, Record, batches, encode};
-pub(super) use crate::config::own as settings;
-use test_machine::{LOSE_ALL, Loss, TestMachine, poll_once};
+use crate::batch::{BatchOrigin, Codec, Record, SizeLimits, encode_batch, parse_batches};
+pub(super) use crate::config::settings_with as settings;
+use test_machine::{LOSE_ALL, PowerLoss, TestMachine, poll_once};
 
 /// A log with a manually driven commit task, and the progress that it reported.
-pub(super) struct Fixture {
+pub(super) struct LogFixture {
     pub(super) machine: TestMachine,
-    pub(super) log: Log,
+    pub(super) log: PartitionLog,
     pub(super) thread: Thread,
-    pub(super) writer: Writer,
-    pub(super) progress: Arc<Mutex<Vec<Progress>>>,
+    pub(super) writer: LogWriter,
+    pub(super) reported_progress: Arc<Mutex<Vec<LogNotification>>>,
 }
 
 /// Returns settings with small segments and frequent markers.
-pub(super) fn small_segments() -> Own {
+pub(super) fn small_segment_settings() -> BrokerSettings {
     settings(&[("segment", "4KiB"), ("index_interval", "200B"), ("max_producers", "3")])
 }
 
-pub(super) fn place() -> PartitionId {
+pub(super) fn test_partition_id() -> PartitionId {
     PartitionId::new("t", 0)
 }
 
 /// Builds a batch of `count` records of `bytes` bytes each. `producer` holds an idempotent
 /// producer's id, epoch and sequence number.
-pub(super) fn batch(count: usize, bytes: usize, producer: Option<(i64, i16, i32)>) -> Batch {
+pub(super) fn sample_batch(
+    count: usize,
+    bytes: usize,
+    producer: Option<(i64, i16, i32)>,
+) -> RecordBatch {
     let value = |i: usize| Some(vec![i as u8; bytes].into());
     let records: Vec<Record> =
         (0..count).map(|i| Record { value: value(i), ..Record::default() }).collect();
-    batch_of(&records, producer)
+    batch_from_records(&records, producer)
 }
 
-pub(super) fn batch_of(records: &[Record], producer: Option<(i64, i16, i32)>) -> Batch {
-    let bytes = encode(records, Codec::None, producer);
-    batches(bytes, Origin::Producer, &Limits::new(1 << 20, 1 << 20)).unwrap().remove(0)
+pub(super) fn batch_from_records(
+    records: &[Record],
+    producer: Option<(i64, i16, i32)>,
+) -> RecordBatch {
+    let bytes = encode_batch(records, Codec::None, producer);
+    parse_batches(bytes, BatchOrigin::Producer, &SizeLimits::new(1 << 20, 1 << 20))
+        .unwrap()
+        .remove(0)
 }
 
 /// Opens a log on an empty disk and returns it with its host.
-pub(super) fn fresh(config: &Own) -> (TestMachine, Fixture) {
+pub(super) fn open_empty_log(config: &BrokerSettings) -> (TestMachine, LogFixture) {
     let machine = TestMachine::new();
-    let fixture = Fixture::open(&machine, config).unwrap();
+    let fixture = LogFixture::open(&machine, config).unwrap();
     (machine, fixture)
 }
 
-/// Like `fresh`, with small segments and an injected bug.
-pub(super) fn fresh_with_bug(plant: &'static str) -> (TestMachine, Fixture) {
+/// Like `open_empty_log`, with small segments and an injected bug.
+pub(super) fn open_empty_log_with_bug(plant: &'static str) -> (TestMachine, LogFixture) {
     let machine = TestMachine::new();
-    machine.with_plant(plant);
-    let fixture = Fixture::open(&machine, &small_segments()).unwrap();
+    machine.with_injected_bug(plant);
+    let fixture = LogFixture::open(&machine, &small_segment_settings()).unwrap();
     (machine, fixture)
 }
 
-impl Fixture {
-    pub(super) fn open(machine: &TestMachine, config: &Own) -> io::Result<Fixture> {
-        let host = machine.host();
+impl LogFixture {
+    pub(super) fn open(machine: &TestMachine, config: &BrokerSettings) -> io::Result<LogFixture> {
+        let host = machine.boot();
         let reports = Arc::new(Mutex::new(Vec::new()));
         let on_progress = {
             let reports = reports.clone();
             Arc::new(move |progress| reports.lock().push(progress))
         };
-        let hot = HotLog::new(&host, config.hot_log_lines);
-        let place = place();
-        let opened = Inner::open(&host, &place, config, &hot, on_progress);
+        let hot = HotPathLogger::new(&host, config.hot_log_lines);
+        let place = test_partition_id();
+        let opened = LogShared::open(&host, &place, config, &hot, on_progress);
         let (inner, writer) = poll_once(opened).expect("opening does not block")?;
-        let log = Log { inner: Arc::new(inner) };
-        Ok(Fixture {
+        let log = PartitionLog { inner: Arc::new(inner) };
+        Ok(LogFixture {
             machine: machine.clone(),
             log,
             thread: host.thread("worker-0"),
             writer,
-            progress: reports,
+            reported_progress: reports,
         })
     }
 
-    pub(super) fn append(&self, epoch: i32, batch: &Batch) -> Result<Appended, AppendError> {
-        let appended = self.log.append(&self.thread, epoch, batch.clone());
+    pub(super) fn append(
+        &self,
+        epoch: i32,
+        batch: &RecordBatch,
+    ) -> Result<AppendedOffsets, AppendError> {
+        let appended = self.log.append_as_leader(&self.thread, epoch, batch.clone());
         poll_once(appended).expect("the queue lock is free")
     }
 
-    pub(super) fn replicate(&self, batches: Vec<Batch>) -> io::Result<()> {
-        let copied = self.log.append_replica(&self.thread, batches);
+    pub(super) fn replicate(&self, batches: Vec<RecordBatch>) -> io::Result<()> {
+        let copied = self.log.append_as_follower(&self.thread, batches);
         poll_once(copied).expect("the queue lock is free")
     }
 
     /// Runs the commit task until it is idle or the host stops. It never waits for the idle
     /// timeout.
-    pub(super) fn commit(&mut self) {
-        let is_idle = |state: &State| {
-            state.queued == 0 && state.pending_truncation.is_none() && !state.closed
+    pub(super) fn commit_until_idle(&mut self) {
+        let is_idle = |state: &LogState| {
+            state.queued_batch_count == 0 && state.pending_truncation.is_none() && !state.closed
         };
-        while !is_idle(&self.log.inner.state()) {
-            let turn = poll_once(self.log.inner.step(&mut self.writer));
+        while !is_idle(&self.log.inner.lock_state()) {
+            let turn = poll_once(self.log.inner.step_commit_task(&mut self.writer));
             match turn {
                 Some(Some(Ok(()))) => {}
-                Some(Some(Err(error))) => return self.log.inner.fail(&error),
+                Some(Some(Err(error))) => return self.log.inner.mark_failed(&error),
                 Some(None) | None => return,
             }
         }
@@ -117,43 +130,43 @@ impl Fixture {
         if let Some(outcome) = poll_once(work.as_mut()) {
             return Some(outcome);
         }
-        self.commit();
+        self.commit_until_idle();
         let outcome = poll_once(work);
         if outcome.is_some() {
-            self.progress.lock().clear();
+            self.reported_progress.lock().clear();
         }
         outcome
     }
 
-    pub(super) fn read(&self, from: i64, max: u64) -> io::Result<Vec<Batch>> {
+    pub(super) fn read(&self, from: i64, max: u64) -> io::Result<Vec<RecordBatch>> {
         poll_once(self.log.read(from, i64::MAX, max)).expect("reading does not block")
     }
 
     /// Reads all batches, with up to `max` bytes but at least one batch per read.
-    pub(super) fn all(&self, max: u64) -> io::Result<Vec<Batch>> {
+    pub(super) fn read_all(&self, max: u64) -> io::Result<Vec<RecordBatch>> {
         let mut out = Vec::new();
         let mut from = 0;
-        while from < self.log.end() {
+        while from < self.log.end_offset() {
             let got = self.read(from, max)?;
-            from = got.last().expect("a read below the log end returns a batch").last() + 1;
+            from = got.last().expect("a read below the log end returns a batch").last_offset() + 1;
             out.extend(got);
         }
         Ok(out)
     }
 
     /// The last offset reported as durable.
-    pub(super) fn reported_durable(&self) -> i64 {
-        let reports = self.progress.lock();
+    pub(super) fn reported_durable_offset(&self) -> i64 {
+        let reports = self.reported_progress.lock();
         let durable = reports.iter().rev().find_map(|progress| match progress {
-            Progress::Durable(end) => Some(*end),
-            Progress::Failed(_) | Progress::RetentionEnabled => None,
+            LogNotification::DurableBefore(end) => Some(*end),
+            LogNotification::Failed(_) | LogNotification::RetentionEnabled => None,
         });
         durable.unwrap_or(0)
     }
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum LogTestStep {
     /// A leader append: leader epoch increment, record count, bytes per record and producer id.
     Append(i32, usize, usize, Option<i64>),
     /// A follower replicates two batches: leader epoch increment, bytes per record and producer id.
@@ -163,90 +176,94 @@ enum Step {
     Truncate(i64),
     /// Crashes the process or cuts the power after this many disk operations, optionally during a
     /// truncation.
-    Crash(u64, bool, Option<Loss>),
+    Crash(u64, bool, Option<PowerLoss>),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn arbitrary_step() -> impl Strategy<Value = LogTestStep> {
     let producer = || prop::option::of(1i64..6);
     let epoch_step = || prop_oneof![6 => Just(0), 1 => 1..3];
     let loss = (any::<u64>(), any::<u64>(), any::<bool>());
-    let loss = loss.prop_map(|(names, bytes, garbage)| Loss { names, bytes, garbage });
+    let loss = loss.prop_map(|(names, bytes, garbage)| PowerLoss { names, bytes, garbage });
     prop_oneof![
-        6 => (epoch_step(), 1usize..4, 0usize..900, producer()).prop_map(|(e, n, b, p)| Step::Append(e, n, b, p)),
-        2 => (epoch_step(), 0usize..900, producer()).prop_map(|(e, b, p)| Step::Replicate(e, b, p)),
-        4 => Just(Step::Commit),
-        1 => (0i64..1001).prop_map(Step::Truncate),
+        6 => (epoch_step(), 1usize..4, 0usize..900, producer()).prop_map(|(e, n, b, p)| LogTestStep::Append(e, n, b, p)),
+        2 => (epoch_step(), 0usize..900, producer()).prop_map(|(e, b, p)| LogTestStep::Replicate(e, b, p)),
+        4 => Just(LogTestStep::Commit),
+        1 => (0i64..1001).prop_map(LogTestStep::Truncate),
         2 => (0u64..40, any::<bool>(), prop::option::of(loss))
-            .prop_map(|(n, cut, loss)| Step::Crash(n, cut, loss)),
+            .prop_map(|(n, cut, loss)| LogTestStep::Crash(n, cut, loss)),
     ]
 }
 
 /// The expected batches, and the offset up to which they must be durable.
 #[derive(Default)]
-struct Model {
-    batches: Vec<Batch>,
-    durable: i64,
+struct LogModel {
+    batches: Vec<RecordBatch>,
+    durable_offset: i64,
     /// The next sequence number of each producer that still has batches after truncation.
-    next: std::collections::BTreeMap<i64, i32>,
+    next_sequences: std::collections::BTreeMap<i64, i32>,
 }
 
-impl Model {
-    fn end(&self) -> i64 {
-        self.batches.last().map_or(0, |b| b.last() + 1)
+impl LogModel {
+    fn end_offset(&self) -> i64 {
+        self.batches.last().map_or(0, |b| b.last_offset() + 1)
     }
 
-    fn epoch(&self) -> i32 {
+    fn last_leader_epoch(&self) -> i32 {
         self.batches.last().map_or(0, |b| b.header().leader_epoch)
     }
 
-    fn keep(&mut self, end: i64) {
-        self.batches.retain(|batch| batch.last() < end);
-        self.durable = self.durable.min(self.end());
+    fn retain_before(&mut self, end: i64) {
+        self.batches.retain(|batch| batch.last_offset() < end);
+        self.durable_offset = self.durable_offset.min(self.end_offset());
         let mut producers = self.producers();
-        self.next.clear();
+        self.next_sequences.clear();
         for batch in &self.batches {
             let header = batch.header();
-            if header.producer >= 0 {
-                self.next.insert(header.producer, header.sequence + header.count);
+            if header.producer_id >= 0 {
+                self.next_sequences
+                    .insert(header.producer_id, header.base_sequence + header.record_count);
             }
-            producers.record(batch);
+            producers.record_batch(batch);
         }
     }
 
     /// Truncates the model to `end` and marks it as durable.
-    fn truncate(&mut self, end: i64) {
-        self.keep(end);
-        self.durable = self.end();
+    fn truncate_durably(&mut self, end: i64) {
+        self.retain_before(end);
+        self.durable_offset = self.end_offset();
     }
 
     /// Returns the base offset of the batch that contains `offset`.
-    fn first_of(&self, offset: i64) -> i64 {
-        self.batches.iter().find(|b| b.last() >= offset).map_or(offset, Batch::first)
+    fn batch_base_offset(&self, offset: i64) -> i64 {
+        self.batches
+            .iter()
+            .find(|b| b.last_offset() >= offset)
+            .map_or(offset, RecordBatch::first_offset)
     }
 
-    fn producers(&self) -> Producers {
-        let mut producers = Producers::new(3, Plants::default());
-        self.batches.iter().for_each(|batch| producers.record(batch));
+    fn producers(&self) -> ProducerTable {
+        let mut producers = ProducerTable::new(3, InjectedBugs::default());
+        self.batches.iter().for_each(|batch| producers.record_batch(batch));
         producers
     }
 
-    fn epochs(&self) -> Epochs {
-        let mut epochs = Epochs::default();
+    fn epochs(&self) -> LeaderEpochCache {
+        let mut epochs = LeaderEpochCache::default();
         self.batches
             .iter()
-            .for_each(|b| assert!(epochs.assign(b.header().leader_epoch, b.first())));
+            .for_each(|b| assert!(epochs.assign(b.header().leader_epoch, b.first_offset())));
         epochs
     }
 
     /// Returns the id, epoch and next sequence number for a producer. An evicted producer restarts
     /// at 0.
-    fn producer(&mut self, id: Option<i64>, count: usize) -> Option<(i64, i16, i32)> {
+    fn allocate_sequence(&mut self, id: Option<i64>, count: usize) -> Option<(i64, i16, i32)> {
         let id = id?;
         let known = !matches!(
-            self.producers().admit(batch(1, 0, Some((id, 0, 7))).header()),
+            self.producers().check_sequence(sample_batch(1, 0, Some((id, 0, 7))).header()),
             Err(AppendError::UnknownProducer)
         );
-        let next = self.next.entry(id).or_insert(0);
+        let next = self.next_sequences.entry(id).or_insert(0);
         if !known {
             *next = 0;
         }
@@ -257,127 +274,131 @@ impl Model {
 }
 
 /// Asserts that the log's batches, leader epochs and producer state match the model.
-fn check(fixture: &Fixture, model: &Model, reopened: bool) {
+fn assert_matches_model(fixture: &LogFixture, model: &LogModel, reopened: bool) {
     let log = &fixture.log;
-    assert_eq!(log.end(), model.end());
-    assert!(log.durable() >= model.durable);
+    assert_eq!(log.end_offset(), model.end_offset());
+    assert!(log.durable_end_offset() >= model.durable_offset);
     for max in [1, 1000, u64::MAX] {
-        assert_eq!(fixture.all(max).expect("the log is readable"), model.batches);
+        assert_eq!(fixture.read_all(max).expect("the log is readable"), model.batches);
     }
-    let state = log.inner.state();
+    let state = log.inner.lock_state();
     assert_eq!(state.epochs, model.epochs());
     assert_eq!(state.producers, model.producers());
     assert_eq!(
-        state.written
+        state.written_offset
             + state
-                .recent
-                .range(state.recent.len() - state.queued..)
-                .map(|b| i64::from(b.header().count))
+                .cached_batches
+                .range(state.cached_batches.len() - state.queued_batch_count..)
+                .map(|b| i64::from(b.header().record_count))
                 .sum::<i64>(),
-        state.end
+        state.end_offset
     );
     if reopened {
-        assert_eq!((state.durable, state.queued), (state.end, 0));
+        assert_eq!((state.durable_offset, state.queued_batch_count), (state.end_offset, 0));
     }
 }
 
-fn run_steps(steps: &[Step]) {
-    let config = small_segments();
-    let mut model = Model::default();
-    let (mut machine, mut fixture) = fresh(&config);
+fn run_steps(steps: &[LogTestStep]) {
+    let config = small_segment_settings();
+    let mut model = LogModel::default();
+    let (mut machine, mut fixture) = open_empty_log(&config);
     for step in steps {
         match step {
-            Step::Append(epoch_step, count, bytes, producer) => {
-                let epoch = model.epoch() + epoch_step;
-                let producer = model.producer(*producer, *count);
-                let batch = batch(*count, *bytes, producer);
+            LogTestStep::Append(epoch_step, count, bytes, producer) => {
+                let epoch = model.last_leader_epoch() + epoch_step;
+                let producer = model.allocate_sequence(*producer, *count);
+                let batch = sample_batch(*count, *bytes, producer);
                 let appended = fixture.append(epoch, &batch).unwrap();
-                assert_eq!((appended.first, appended.duplicate), (model.end(), false));
-                model.batches.push(batch.stamped(appended.first, epoch));
+                assert_eq!((appended.first, appended.is_duplicate), (model.end_offset(), false));
+                model.batches.push(batch.with_offset_and_epoch(appended.first, epoch));
             }
-            Step::Replicate(epoch_step, bytes, producer) => {
-                let epoch = model.epoch() + epoch_step;
-                let end = model.end();
+            LogTestStep::Replicate(epoch_step, bytes, producer) => {
+                let epoch = model.last_leader_epoch() + epoch_step;
+                let end = model.end_offset();
                 let both = [0, 1].map(|i| {
-                    let producer = model.producer(*producer, 2);
-                    batch(2, *bytes, producer).stamped(end + 2 * i, epoch)
+                    let producer = model.allocate_sequence(*producer, 2);
+                    sample_batch(2, *bytes, producer).with_offset_and_epoch(end + 2 * i, epoch)
                 });
                 fixture.replicate(both.to_vec()).unwrap();
                 model.batches.extend(both);
             }
-            Step::Commit => fixture.commit(),
-            Step::Truncate(thousandths) => {
-                let end = model.end() * thousandths / 1000;
+            LogTestStep::Commit => fixture.commit_until_idle(),
+            LogTestStep::Truncate(thousandths) => {
+                let end = model.end_offset() * thousandths / 1000;
                 let new = fixture.truncate(end).expect("the host is running").unwrap();
-                model.truncate(end);
-                assert_eq!(new, model.end());
-                check(&fixture, &model, false);
+                model.truncate_durably(end);
+                assert_eq!(new, model.end_offset());
+                assert_matches_model(&fixture, &model, false);
             }
-            Step::Crash(budget, truncates, loss) => {
-                machine.with_budget(*budget);
+            LogTestStep::Crash(budget, truncates, loss) => {
+                machine.with_disk_op_budget(*budget);
                 let mut truncation_floor = i64::MAX;
                 if *truncates {
-                    let end = model.end() * 2 / 3;
+                    let end = model.end_offset() * 2 / 3;
                     match fixture.truncate(end) {
-                        Some(Ok(_)) => model.truncate(end),
+                        Some(Ok(_)) => model.truncate_durably(end),
                         // The crash interrupted the truncation.
-                        _ => truncation_floor = model.first_of(end),
+                        _ => truncation_floor = model.batch_base_offset(end),
                     }
                 }
                 if !*truncates || truncation_floor == i64::MAX {
-                    fixture.commit();
+                    fixture.commit_until_idle();
                 }
-                model.durable = model.durable.max(fixture.reported_durable());
+                model.durable_offset = model.durable_offset.max(fixture.reported_durable_offset());
                 machine = machine.after_loss(*loss);
-                fixture = Fixture::open(&machine, &config).unwrap();
-                let end = fixture.log.end();
-                assert!(end >= model.durable.min(truncation_floor), "{end} of {}", model.durable);
-                assert!(end == 0 || model.batches.iter().any(|b| b.last() + 1 == end));
-                model.keep(end);
-                model.durable = end;
-                check(&fixture, &model, true);
+                fixture = LogFixture::open(&machine, &config).unwrap();
+                let end = fixture.log.end_offset();
+                assert!(
+                    end >= model.durable_offset.min(truncation_floor),
+                    "{end} of {}",
+                    model.durable_offset
+                );
+                assert!(end == 0 || model.batches.iter().any(|b| b.last_offset() + 1 == end));
+                model.retain_before(end);
+                model.durable_offset = end;
+                assert_matches_model(&fixture, &model, true);
             }
         }
-        model.durable = model.durable.max(fixture.reported_durable());
+        model.durable_offset = model.durable_offset.max(fixture.reported_durable_offset());
     }
-    fixture.commit();
-    check(&fixture, &model, false);
+    fixture.commit_until_idle();
+    assert_matches_model(&fixture, &model, false);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_log_is_a_prefix_of_what_was_appended(steps in prop::collection::vec(step(), 1..40)) {
+    fn a_log_is_a_prefix_of_what_was_appended(steps in prop::collection::vec(arbitrary_step(), 1..40)) {
         run_steps(&steps);
     }
 }
 
 #[test]
 fn durable_records_survive_a_crash_after_any_operation() {
-    let config = small_segments();
+    let config = small_segment_settings();
     let mut finished = false;
     for budget in 0..200 {
-        let (machine, mut fixture) = fresh(&config);
-        machine.with_budget(budget);
+        let (machine, mut fixture) = open_empty_log(&config);
+        machine.with_disk_op_budget(budget);
         let mut appended = Vec::new();
         for i in 0..12 {
-            let one = batch(2, 600, Some((1, 0, 2 * i)));
+            let one = sample_batch(2, 600, Some((1, 0, 2 * i)));
             let at = fixture.append(0, &one).unwrap();
-            appended.push(one.stamped(at.first, 0));
-            fixture.commit();
-            if fixture.log.durable() < fixture.log.end() {
+            appended.push(one.with_offset_and_epoch(at.first, 0));
+            fixture.commit_until_idle();
+            if fixture.log.durable_end_offset() < fixture.log.end_offset() {
                 break;
             }
         }
-        let reported = fixture.reported_durable();
-        let durable = fixture.log.durable();
+        let reported = fixture.reported_durable_offset();
+        let durable = fixture.log.durable_end_offset();
         assert_eq!(reported, durable);
-        for loss in [None, Some(LOSE_ALL), Some(Loss { names: 1, bytes: 77, garbage: true })] {
-            let again = Fixture::open(&machine.after_loss(loss), &config).unwrap();
-            let end = again.log.end();
+        for loss in [None, Some(LOSE_ALL), Some(PowerLoss { names: 1, bytes: 77, garbage: true })] {
+            let again = LogFixture::open(&machine.after_loss(loss), &config).unwrap();
+            let end = again.log.end_offset();
             assert!(end >= reported, "{end} of {reported} after {budget} operations and {loss:?}");
-            assert_eq!(again.all(1).unwrap(), appended[..end as usize / 2]);
+            assert_eq!(again.read_all(1).unwrap(), appended[..end as usize / 2]);
         }
         finished = reported == 24;
         if finished {
@@ -389,70 +410,76 @@ fn durable_records_survive_a_crash_after_any_operation() {
 
 #[test]
 fn timestamp_lookup_works_from_index_and_cache() {
-    let config = small_segments();
-    let (machine, mut fixture) = fresh(&config);
+    let config = small_segment_settings();
+    let (machine, mut fixture) = open_empty_log(&config);
     let value = Some(Bytes::from(vec![1; 700]));
     let record = |timestamp| Record { timestamp, value: value.clone(), ..Record::default() };
     // Client timestamps are not monotonic.
     let times = [10, 30, 20, 50, 40, 45, 70, 60, 90, 80];
     for time in times {
-        fixture.append(0, &batch_of(&[record(time), record(time + 1)], None)).unwrap();
+        fixture.append(0, &batch_from_records(&[record(time), record(time + 1)], None)).unwrap();
     }
     let expected = |ms: i64| {
         let found = times.iter().position(|time| time + 1 >= ms);
         found.map(|i| (times[i].max(ms), 2 * i as i64 + i64::from(ms > times[i])))
     };
-    let check_lookups = |fixture: &Fixture| {
+    let check_lookups = |fixture: &LogFixture| {
         for ms in 0..100 {
             let found = poll_once(fixture.log.offset_for_time(ms)).unwrap().unwrap();
             assert_eq!(found, expected(ms), "{ms}");
         }
     };
     check_lookups(&fixture);
-    fixture.commit();
+    fixture.commit_until_idle();
     check_lookups(&fixture);
-    check_lookups(&Fixture::open(&machine.after(false), &config).unwrap());
+    check_lookups(&LogFixture::open(&machine.after_crash(false), &config).unwrap());
 }
 
 #[test]
 fn follower_rebuilds_producer_state_unless_a_bug_is_injected() {
     for (plant, repeated) in [("", true), ("producers_not_rebuilt", false)] {
-        let (_, mut fixture) = fresh_with_bug(plant);
-        let nth = |i: i32| batch(1, 10, Some((4, 0, i)));
-        fixture.replicate((0..3).map(|i| nth(i).stamped(i.into(), 0)).collect()).unwrap();
-        fixture.commit();
+        let (_, mut fixture) = open_empty_log_with_bug(plant);
+        let nth = |i: i32| sample_batch(1, 10, Some((4, 0, i)));
+        fixture
+            .replicate((0..3).map(|i| nth(i).with_offset_and_epoch(i.into(), 0)).collect())
+            .unwrap();
+        fixture.commit_until_idle();
         let again = fixture.append(1, &nth(1)).unwrap();
-        assert_eq!((again.duplicate, again.first), (repeated, if repeated { 1 } else { 3 }));
+        assert_eq!((again.is_duplicate, again.first), (repeated, if repeated { 1 } else { 3 }));
     }
-    let (_, fixture) = fresh_with_bug("window_of_one");
+    let (_, fixture) = open_empty_log_with_bug("window_of_one");
     for i in 0..3 {
-        fixture.append(0, &batch(1, 10, Some((4, 0, i)))).unwrap();
+        fixture.append(0, &sample_batch(1, 10, Some((4, 0, i)))).unwrap();
     }
-    let again = fixture.append(0, &batch(1, 10, Some((4, 0, 1)))).unwrap();
-    assert_eq!((again.duplicate, again.first), (false, 3));
+    let again = fixture.append(0, &sample_batch(1, 10, Some((4, 0, 1)))).unwrap();
+    assert_eq!((again.is_duplicate, again.first), (false, 3));
 }
 
 #[test]
 fn replica_append_rejects_wrong_offset_or_epoch() {
-    let (_, fixture) = fresh(&small_segments());
-    fixture.replicate(vec![batch(2, 10, None).stamped(0, 3)]).unwrap();
+    let (_, fixture) = open_empty_log(&small_segment_settings());
+    fixture.replicate(vec![sample_batch(2, 10, None).with_offset_and_epoch(0, 3)]).unwrap();
     let wrong = [(1, 3), (3, 3), (2, 2)];
     for (offset, epoch) in wrong {
-        let copied = fixture.replicate(vec![batch(1, 10, None).stamped(offset, epoch)]);
+        let copied =
+            fixture.replicate(vec![sample_batch(1, 10, None).with_offset_and_epoch(offset, epoch)]);
         assert_eq!(copied.unwrap_err().kind(), io::ErrorKind::InvalidInput);
     }
-    assert_eq!(fixture.append(2, &batch(1, 10, None)), Err(AppendError::StaleEpoch));
-    assert_eq!((fixture.log.end(), fixture.log.epoch_at(1), fixture.log.epoch_at(2)), (2, 3, -1));
+    assert_eq!(fixture.append(2, &sample_batch(1, 10, None)), Err(AppendError::StaleLeaderEpoch));
+    assert_eq!(
+        (fixture.log.end_offset(), fixture.log.epoch_at(1), fixture.log.epoch_at(2)),
+        (2, 3, -1)
+    );
     assert_eq!((fixture.log.end_of_epoch(9), fixture.log.end_of_epoch(1)), ((3, 2), (1, 0)));
 }
 
 #[test]
 fn truncating_only_unwritten_batches_leaves_an_empty_log() {
-    let (_, mut fixture) = fresh(&small_segments());
-    fixture.append(0, &batch(2, 10, Some((1, 0, 0)))).unwrap();
+    let (_, mut fixture) = open_empty_log(&small_segment_settings());
+    fixture.append(0, &sample_batch(2, 10, Some((1, 0, 0)))).unwrap();
     assert_eq!(fixture.truncate(1).unwrap().unwrap(), 0);
-    check(&fixture, &Model::default(), false);
-    fixture.append(0, &batch(1, 10, Some((1, 0, 0)))).unwrap();
-    fixture.commit();
-    assert_eq!((fixture.log.end(), fixture.log.durable()), (1, 1));
+    assert_matches_model(&fixture, &LogModel::default(), false);
+    fixture.append(0, &sample_batch(1, 10, Some((1, 0, 0)))).unwrap();
+    fixture.commit_until_idle();
+    assert_eq!((fixture.log.end_offset(), fixture.log.durable_end_offset()), (1, 1));
 }

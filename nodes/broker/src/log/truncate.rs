@@ -13,60 +13,64 @@ use std::io;
 
 use tokio::sync::oneshot;
 
-use super::Inner;
-use super::recover::{Replay, ReplayedSegment, damaged, load_closed_segment, open_segment};
-use super::segment::{Segment, index_file, log_file};
-use super::start::Start;
-use super::writer::{ActiveSegment, LOG_CLASS, Writer, remove};
+use super::LogShared;
+use super::recover::{
+    LogReplay, ReplayedSegment, corrupt_segment_error, load_closed_segment, open_segment,
+};
+use super::segment::{Segment, index_path, segment_path};
+use super::start::LogStartCheckpoint;
+use super::writer::{ActiveSegment, LOG_IO_CLASS, LogWriter, remove_if_exists};
 
 /// A pending truncation request.
-pub(crate) struct Truncation {
+pub(crate) struct TruncationRequest {
     /// The new log end offset.
-    pub(crate) to: i64,
-    /// Whether to discard the whole log and restart it empty at `to`.
-    pub(crate) reset: bool,
+    pub(crate) new_end_offset: i64,
+    /// Whether to discard the whole log and restart it empty at `new_end_offset`.
+    pub(crate) discards_whole_log: bool,
     /// Receives the new log end offset, or the error.
-    pub(crate) done: oneshot::Sender<io::Result<i64>>,
+    pub(crate) result_sender: oneshot::Sender<io::Result<i64>>,
 }
 
-impl Inner {
+impl LogShared {
     /// Performs the pending truncation.
-    pub(crate) async fn run_truncation(&self, writer: &mut Writer) -> io::Result<()> {
-        let guard = self.queue.lock().await;
-        let Some(Truncation { to, reset, done }) = self.state().pending_truncation.take() else {
+    pub(crate) async fn run_truncation(&self, writer: &mut LogWriter) -> io::Result<()> {
+        let guard = self.queue_lock.lock().await;
+        let Some(TruncationRequest { new_end_offset, discards_whole_log, result_sender }) =
+            self.lock_state().pending_truncation.take()
+        else {
             return Ok(());
         };
-        let outcome = match reset {
-            true => self.reset_to(writer, to).await,
-            false => self.truncate_to(writer, to).await,
+        let outcome = match discards_whole_log {
+            true => self.reset_to(writer, new_end_offset).await,
+            false => self.truncate_to(writer, new_end_offset).await,
         };
         drop(guard);
         match outcome {
             Ok(()) => {
-                let _ = done.send(Ok(self.state().end));
+                let _ = result_sender.send(Ok(self.lock_state().end_offset));
                 Ok(())
             }
             Err(error) => {
-                let _ = done.send(Err(io::Error::new(error.kind(), error.to_string())));
+                let _ = result_sender.send(Err(io::Error::new(error.kind(), error.to_string())));
                 Err(error)
             }
         }
     }
 
-    async fn truncate_to(&self, writer: &mut Writer, end: i64) -> io::Result<()> {
+    async fn truncate_to(&self, writer: &mut LogWriter, end: i64) -> io::Result<()> {
         let _guard = self.segments_lock.lock().await;
-        let end = end.max(self.state().base);
+        let end = end.max(self.lock_state().first_segment_base);
         let (waiting, shortened) = {
-            let mut state = self.state();
-            let shortened = end < state.end;
+            let mut state = self.lock_state();
+            let shortened = end < state.end_offset;
             if shortened {
                 state.truncate_cache(end);
-                let end = state.end;
-                state.rolls.retain(|(base, _)| *base < end);
+                let end = state.end_offset;
+                state.pending_rolls.retain(|(base, _)| *base < end);
             }
-            (state.take(u64::MAX, u64::MAX), shortened)
+            (state.dequeue_for_commit(u64::MAX, u64::MAX), shortened)
         };
-        if !self.persist(writer, &waiting).await? {
+        if !self.persist_batches(writer, &waiting).await? {
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 "closed without room for a log",
@@ -76,120 +80,133 @@ impl Inner {
             return Ok(());
         }
         let (mut segments, written) = {
-            let state = self.state();
-            (state.segments.clone(), state.written)
+            let state = self.lock_state();
+            (state.segments.clone(), state.written_offset)
         };
         let truncates_files = end < written;
         let keep = match truncates_files {
-            true => segments.partition_point(|s| s.base < end).max(1),
+            true => segments.partition_point(|s| s.base_offset < end).max(1),
             false => segments.len(),
         };
         let later = segments.split_off(keep);
         let Some(target) = segments.pop() else {
-            let mut state = self.state();
-            state.producers = state.producers.emptied();
+            let mut state = self.lock_state();
+            state.producers = state.producers.empty_copy();
             state.finish_truncation(written);
             return Ok(());
         };
-        let rebuild_producers = !self.state().producers.is_empty();
-        if !truncates_files && !rebuild_producers && writer.active.is_some() {
-            self.state().finish_truncation(written);
+        let rebuild_producers = !self.lock_state().producers.is_empty();
+        if !truncates_files && !rebuild_producers && writer.active_segment.is_some() {
+            self.lock_state().finish_truncation(written);
             return Ok(());
         }
         let (replayed, replay) =
-            self.read_up_to(writer, &segments, target, (end, rebuild_producers)).await?;
+            self.replay_up_to(writer, &segments, target, (end, rebuild_producers)).await?;
         if truncates_files {
-            self.drop_files(writer, &later, replayed.segment.base).await?;
+            self.delete_truncated_files(writer, &later, replayed.segment.base_offset).await?;
         }
-        self.reopen(writer, &replayed, truncates_files).await?;
-        let end = replayed.segment.end;
+        self.reopen_segment(writer, &replayed, truncates_files).await?;
+        let end = replayed.segment.end_offset;
         let deleted = {
-            let mut state = self.state();
+            let mut state = self.lock_state();
             if rebuild_producers {
                 state.producers = replay.producers;
             }
             segments.push(replayed.segment);
             state.segments = segments;
             state.finish_truncation(end);
-            state.start
+            state.start_offset
         };
         if deleted > end {
-            let start = Start::read(&writer.disk, &writer.place).await?;
-            self.state().start = start.clamp_to(end, &writer.disk, &writer.place).await?.first;
+            let start = LogStartCheckpoint::read(&writer.disk, &writer.partition_id).await?;
+            self.lock_state().start_offset =
+                start.clamp_and_save(end, &writer.disk, &writer.partition_id).await?.start_offset;
         }
         Ok(())
     }
 
     /// Replays the segment that contains `end`, up to `end`. If `rebuild_producers` is set, also
     /// loads the state of all earlier segments.
-    async fn read_up_to(
+    async fn replay_up_to(
         &self,
-        writer: &Writer,
+        writer: &LogWriter,
         before: &[Segment],
         mut target: Segment,
         (end, rebuild_producers): (i64, bool),
-    ) -> io::Result<(ReplayedSegment, Replay)> {
+    ) -> io::Result<(ReplayedSegment, LogReplay)> {
         let disk = &writer.disk;
-        let place = &writer.place;
-        let to = target.bytes;
+        let place = &writer.partition_id;
+        let to = target.file_len;
         let mut replay = match rebuild_producers {
-            true => self.replay().await?,
-            false => Replay::new(place, self.state().producers.emptied()),
+            true => self.load_initial_replay().await?,
+            false => LogReplay::new(place, self.lock_state().producers.empty_copy()),
         };
         if rebuild_producers {
             for segment in before {
-                let at = (segment.base, self.index_interval);
+                let at = (segment.base_offset, self.index_interval_bytes);
                 load_closed_segment(disk, &self.thread, place, at, &mut replay).await?;
             }
-            target = Segment::new(target.base, target.salt);
+            target = Segment::new(target.base_offset, target.salt);
         } else {
             target.rewind_to_marker(end);
         }
-        let (file, ..) = open_segment(disk, place, target.base).await?;
+        let (file, ..) = open_segment(disk, place, target.base_offset).await?;
         let upto = (to, end);
-        let replayed =
-            replay.segment(&self.thread, file, target, upto, self.index_interval).await?;
-        if let Some(why) = replayed.invalid_tail {
-            return Err(damaged(place, replayed.segment.base, replayed.segment.bytes, why));
+        let replayed = replay
+            .replay_segment(&self.thread, file, target, upto, self.index_interval_bytes)
+            .await?;
+        if let Some(why) = replayed.invalid_tail_reason {
+            return Err(corrupt_segment_error(
+                place,
+                replayed.segment.base_offset,
+                replayed.segment.file_len,
+                why,
+            ));
         }
         Ok((replayed, replay))
     }
 
-    async fn drop_files(
+    async fn delete_truncated_files(
         &self,
-        writer: &Writer,
+        writer: &LogWriter,
         later: &[Segment],
         target_base: i64,
     ) -> io::Result<()> {
         let disk = &writer.disk;
-        let place = &writer.place;
+        let place = &writer.partition_id;
         for segment in later.iter().rev() {
-            remove(disk, &index_file(place, segment.base)).await?;
-            remove(disk, &log_file(place, segment.base)).await?;
+            remove_if_exists(disk, &index_path(place, segment.base_offset)).await?;
+            remove_if_exists(disk, &segment_path(place, segment.base_offset)).await?;
         }
-        remove(disk, &index_file(place, target_base)).await?;
+        remove_if_exists(disk, &index_path(place, target_base)).await?;
         disk.sync_dir().await
     }
 
     /// Reopens the replayed segment for appending, at the position where replay stopped.
-    async fn reopen(
+    async fn reopen_segment(
         &self,
-        writer: &mut Writer,
+        writer: &mut LogWriter,
         replayed: &ReplayedSegment,
         truncates_files: bool,
     ) -> io::Result<()> {
         let ReplayedSegment { segment, stamp_crc: stamps, .. } = replayed;
-        let name = log_file(&writer.place, segment.base);
+        let name = segment_path(&writer.partition_id, segment.base_offset);
         let file = writer.disk.open(&name, host::OpenMode::Existing).await?;
         if truncates_files {
-            file.truncate(segment.bytes).await?;
+            file.truncate(segment.file_len).await?;
         }
-        file.sync(LOG_CLASS).await?;
-        let len = segment.bytes;
+        file.sync(LOG_IO_CLASS).await?;
+        let file_len = segment.file_len;
         let salt = segment.salt;
         let stamps = *stamps;
-        writer.active =
-            Some(ActiveSegment { file, salt, len, durable: len, confirmed: 0, stamp_crc: stamps });
+        writer.active_segment = Some(ActiveSegment {
+            file,
+            salt,
+            file_len,
+            durable_bytes: file_len,
+            marker_confirmed_bytes: 0,
+            stamp_crc: stamps,
+        });
         Ok(())
     }
 }

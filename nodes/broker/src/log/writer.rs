@@ -10,15 +10,15 @@
 use std::io;
 
 use bytes::Bytes;
-use host::{Chunks, Class, Disk, File, OpenMode, Rng};
+use host::{Chunks, Disk, File, IoClass, OpenMode, Rng};
 
-use super::frame::{FRAME_LEN, Marker, SegmentHeader, extend_stamp_crc};
-use super::segment::{Segment, index_file, log_file, partition_crc, temp_segment_file};
-use crate::batch::Batch;
+use super::frame::{DurabilityMarker, SEGMENT_FRAME_LEN, SegmentHeader, extend_stamp_crc};
+use super::segment::{Segment, index_path, partition_name_crc, segment_path, temp_segment_path};
+use crate::batch::RecordBatch;
 use crate::place::PartitionId;
 
 /// The I/O class of log writes.
-pub(crate) const LOG_CLASS: Class = Class("log");
+pub(crate) const LOG_IO_CLASS: IoClass = IoClass("log");
 
 /// The segment that is open for appending.
 pub(crate) struct ActiveSegment {
@@ -27,93 +27,110 @@ pub(crate) struct ActiveSegment {
     /// The random seed for the checksums of the segment's markers.
     pub(crate) salt: u32,
     /// The file length in bytes.
-    pub(crate) len: u64,
+    pub(crate) file_len: u64,
     /// The number of durable bytes.
-    pub(crate) durable: u64,
+    pub(crate) durable_bytes: u64,
     /// The number of bytes that a marker in the file confirms as durable, not counting that marker.
-    pub(crate) confirmed: u64,
+    pub(crate) marker_confirmed_bytes: u64,
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
     pub(crate) stamp_crc: u32,
 }
 
 /// The writer of one log.
-pub(crate) struct Writer {
+pub(crate) struct LogWriter {
     pub(crate) disk: Disk,
-    pub(crate) place: PartitionId,
+    pub(crate) partition_id: PartitionId,
     /// Generates the salts of new segments.
-    pub(crate) salts: Rng,
+    pub(crate) salt_rng: Rng,
     /// The number of bytes between markers.
-    pub(crate) interval: u64,
+    pub(crate) marker_interval_bytes: u64,
     /// `None` before the first segment, and after a segment was closed but the next could not be
     /// created.
-    pub(crate) active: Option<ActiveSegment>,
+    pub(crate) active_segment: Option<ActiveSegment>,
 }
 
 /// Adds context to a write error, because disk errors name the file but not the operation.
-fn write_error(error: io::Error) -> io::Error {
+fn wrap_write_error(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("a write failed: {error}"))
 }
 
-fn fsync_error(error: io::Error) -> io::Error {
+fn wrap_fsync_error(error: io::Error) -> io::Error {
     io::Error::other(format!("a sync failed: {error}"))
 }
 
-impl Writer {
+impl LogWriter {
     /// Appends `batches` to the active segment. Returns the indices of the batches that a marker
     /// precedes.
-    pub(crate) async fn append(&mut self, batches: &[Batch]) -> io::Result<Vec<usize>> {
-        let interval = self.interval;
-        let open = self.active.as_mut().expect("a segment must be created before appending");
+    pub(crate) async fn append(&mut self, batches: &[RecordBatch]) -> io::Result<Vec<usize>> {
+        let interval = self.marker_interval_bytes;
+        let open =
+            self.active_segment.as_mut().expect("a segment must be created before appending");
         let mut rope = Chunks::new();
         let mut markers = Vec::new();
-        let mut len = open.len;
+        let mut len = open.file_len;
         let mut last_marker = None;
         let mut stamp_crc = open.stamp_crc;
         for (i, batch) in batches.iter().enumerate() {
             if last_marker.is_none_or(|at| len - at >= interval) {
-                let offset = batch.first();
-                let mark = Marker { offset, position: len, durable: open.durable, stamp_crc };
+                let next_offset = batch.first_offset();
+                let mark = DurabilityMarker {
+                    next_offset,
+                    file_position: len,
+                    durable_bytes: open.durable_bytes,
+                    stamp_crc,
+                };
                 rope.push(Bytes::copy_from_slice(&mark.encode(open.salt)));
                 markers.push(i);
                 (last_marker, stamp_crc) = (Some(len), 0);
-                len += FRAME_LEN as u64;
+                len += SEGMENT_FRAME_LEN as u64;
             }
-            rope.extend(&batch.chunks());
+            rope.extend(&batch.to_chunks());
             stamp_crc = extend_stamp_crc(stamp_crc, batch);
             len += batch.len();
         }
-        let at = open.file.append(LOG_CLASS, rope).await.map_err(write_error)?;
-        assert_eq!(at, open.len, "the log of {} was modified by another writer", self.place);
-        (open.len, open.stamp_crc, open.confirmed) = (len, stamp_crc, open.durable);
+        let at = open.file.append(LOG_IO_CLASS, rope).await.map_err(wrap_write_error)?;
+        assert_eq!(
+            at, open.file_len,
+            "the log of {} was modified by another writer",
+            self.partition_id
+        );
+        (open.file_len, open.stamp_crc, open.marker_confirmed_bytes) =
+            (len, stamp_crc, open.durable_bytes);
         Ok(markers)
     }
 
     /// Whether there are durable bytes that no marker confirms yet.
     pub(crate) fn needs_marker(&self) -> bool {
-        self.active.as_ref().is_some_and(|open| open.confirmed < open.durable)
+        self.active_segment
+            .as_ref()
+            .is_some_and(|open| open.marker_confirmed_bytes < open.durable_bytes)
     }
 
     /// Appends a marker on its own, without an fsync. It survives a process exit, and the OS writes
     /// it back soon.
-    pub(crate) async fn append_marker(&mut self, offset: i64) -> io::Result<()> {
-        let Some(open) = &mut self.active else { return Ok(()) };
+    pub(crate) async fn append_marker(&mut self, next_offset: i64) -> io::Result<()> {
+        let Some(open) = &mut self.active_segment else { return Ok(()) };
         // If this write fails, the next commit includes a marker anyway.
-        open.confirmed = open.durable;
-        let mark =
-            Marker { offset, position: open.len, durable: open.durable, stamp_crc: open.stamp_crc };
+        open.marker_confirmed_bytes = open.durable_bytes;
+        let mark = DurabilityMarker {
+            next_offset,
+            file_position: open.file_len,
+            durable_bytes: open.durable_bytes,
+            stamp_crc: open.stamp_crc,
+        };
         let mark = Bytes::copy_from_slice(&mark.encode(open.salt));
-        open.file.append(LOG_CLASS, mark.into()).await.map_err(write_error)?;
-        open.len += FRAME_LEN as u64;
+        open.file.append(LOG_IO_CLASS, mark.into()).await.map_err(wrap_write_error)?;
+        open.file_len += SEGMENT_FRAME_LEN as u64;
         open.stamp_crc = 0;
         Ok(())
     }
 
     /// Fsyncs the active segment.
     pub(crate) async fn sync(&mut self) -> io::Result<()> {
-        if let Some(open) = &mut self.active {
-            let len = open.len;
-            open.file.sync(LOG_CLASS).await.map_err(fsync_error)?;
-            open.durable = len;
+        if let Some(open) = &mut self.active_segment {
+            let len = open.file_len;
+            open.file.sync(LOG_IO_CLASS).await.map_err(wrap_fsync_error)?;
+            open.durable_bytes = len;
         }
         Ok(())
     }
@@ -121,40 +138,50 @@ impl Writer {
     /// Fsyncs and closes the active segment, and writes `index` to its index file.
     pub(crate) async fn close_segment(&mut self, base: i64, index: Vec<u8>) -> io::Result<()> {
         self.sync().await?;
-        self.active = None;
-        write_index(&self.disk, &self.place, base, index).await;
+        self.active_segment = None;
+        write_index(&self.disk, &self.partition_id, base, index).await;
         Ok(())
     }
 
     /// Creates the segment with base offset `base`. After a partial failure, a retry starts from
     /// scratch.
     pub(crate) async fn create_segment(&mut self, base: i64) -> io::Result<Segment> {
-        let salt = self.salts.between(1, u64::from(u32::MAX)) as u32;
-        let temp = temp_segment_file(&self.place);
-        let file = self.disk.open(&temp, OpenMode::Fresh).await.map_err(write_error)?;
-        let head = SegmentHeader { base, salt, partition_crc: partition_crc(&self.place) };
+        let salt = self.salt_rng.between(1, u64::from(u32::MAX)) as u32;
+        let temp = temp_segment_path(&self.partition_id);
+        let file = self.disk.open(&temp, OpenMode::Fresh).await.map_err(wrap_write_error)?;
+        let head = SegmentHeader {
+            base_offset: base,
+            salt,
+            partition_crc: partition_name_crc(&self.partition_id),
+        };
         let bytes = Bytes::copy_from_slice(&head.encode());
-        file.append(LOG_CLASS, bytes.into()).await.map_err(write_error)?;
-        file.sync(LOG_CLASS).await.map_err(fsync_error)?;
-        let name = log_file(&self.place, base);
-        self.disk.rename(&temp, &name).await.map_err(write_error)?;
-        self.disk.sync_dir().await.map_err(fsync_error)?;
-        let len = FRAME_LEN as u64;
-        self.active =
-            Some(ActiveSegment { file, salt, len, durable: len, confirmed: len, stamp_crc: 0 });
+        file.append(LOG_IO_CLASS, bytes.into()).await.map_err(wrap_write_error)?;
+        file.sync(LOG_IO_CLASS).await.map_err(wrap_fsync_error)?;
+        let name = segment_path(&self.partition_id, base);
+        self.disk.rename(&temp, &name).await.map_err(wrap_write_error)?;
+        self.disk.sync_dir().await.map_err(wrap_fsync_error)?;
+        let file_len = SEGMENT_FRAME_LEN as u64;
+        self.active_segment = Some(ActiveSegment {
+            file,
+            salt,
+            file_len,
+            durable_bytes: file_len,
+            marker_confirmed_bytes: file_len,
+            stamp_crc: 0,
+        });
         Ok(Segment::new(base, salt))
     }
 }
 
 /// Writes an index file and ignores errors. An incomplete index is detected and rebuilt later.
 pub(crate) async fn write_index(disk: &Disk, place: &PartitionId, base: i64, index: Vec<u8>) {
-    if let Ok(file) = disk.open(&index_file(place, base), OpenMode::Fresh).await {
-        let _ = file.append(LOG_CLASS, index.into()).await;
+    if let Ok(file) = disk.open(&index_path(place, base), OpenMode::Fresh).await {
+        let _ = file.append(LOG_IO_CLASS, index.into()).await;
     }
 }
 
 /// Removes a file. A missing file is not an error.
-pub(crate) async fn remove(disk: &Disk, name: &str) -> io::Result<()> {
+pub(crate) async fn remove_if_exists(disk: &Disk, name: &str) -> io::Result<()> {
     match disk.remove(name).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         outcome => outcome,

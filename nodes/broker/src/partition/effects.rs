@@ -7,8 +7,8 @@ use crate::event::BrokerEvent as Event;
 /// The local log's end offset and durable end offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EndOffsets {
-    pub(crate) end: i64,
-    pub(crate) durable: i64,
+    pub(crate) log_end: i64,
+    pub(crate) durable_end: i64,
 }
 
 /// An ISR change for the controller to confirm.
@@ -21,14 +21,14 @@ pub(crate) struct IsrProposal {
 
 /// The actions that the caller must perform after a state change.
 #[derive(Debug, Default)]
-pub(crate) struct Effects {
+pub(crate) struct PartitionEffects {
     /// Events to emit, in order.
     pub(crate) events: Vec<Event>,
     /// An ISR change to send to the controller.
     pub(crate) isr_proposal: Option<IsrProposal>,
     /// A follower's acknowledgement: its old end offset, its new end offset, and whether it is in
     /// the ISR.
-    pub(crate) acknowledged: Option<(i64, i64, bool)>,
+    pub(crate) follower_ack: Option<(i64, i64, bool)>,
     /// Whether this broker's leader epoch ended, even if it also leads the next one.
     pub(crate) leadership_lost: bool,
 }

@@ -6,34 +6,34 @@
 //! start offset from the leader before it can rejoin the ISR. Time- and size-based retention does
 //! not wait for the low watermark.
 
-use super::{Partition, Role};
+use super::{Partition, ReplicaRole};
 
 impl Partition {
     /// Records a follower's log start offset. Returns `true` if it changed.
-    pub(crate) fn set_follower_start(&mut self, follower: i32, start: i64) -> bool {
-        let Role::Leader(leading) = &mut self.role else { return false };
+    pub(crate) fn set_follower_start_offset(&mut self, follower: i32, start: i64) -> bool {
+        let ReplicaRole::Leader(leading) = &mut self.role else { return false };
         let known = leading.followers.get_mut(&follower);
-        known.is_some_and(|known| std::mem::replace(&mut known.start, start) != start)
+        known.is_some_and(|known| std::mem::replace(&mut known.start_offset, start) != start)
     }
 
     /// Returns the minimum log start offset of the in-sync or unfenced replicas, or `None` if this
     /// broker is not the leader. `start` is the local log start offset.
     pub(crate) fn low_watermark(&self, start: i64) -> Option<i64> {
-        let Role::Leader(leading) = &self.role else { return None };
-        let counts = |id: &i32| leading.isr.contains(id) || !leading.fenced.contains(id);
+        let ReplicaRole::Leader(leading) = &self.role else { return None };
+        let counts = |id: &i32| leading.isr.contains(id) || !leading.fenced_replicas.contains(id);
         let others = leading.followers.iter().filter(|(id, _)| counts(id));
-        Some(others.map(|(_, follower)| follower.start).fold(start, i64::min))
+        Some(others.map(|(_, follower)| follower.start_offset).fold(start, i64::min))
     }
 
     /// Caps the high watermark after the log was truncated to `end`.
     pub(crate) fn on_truncate(&mut self, end: i64) {
-        self.watermark = self.watermark.min(end);
+        self.high_watermark = self.high_watermark.min(end);
     }
 
     /// Sets the high watermark to `base` after the log was reset to that offset. All earlier
     /// records were committed.
-    pub(crate) fn on_reset(&mut self, base: i64) {
-        self.watermark = base;
+    pub(crate) fn on_log_reset(&mut self, base: i64) {
+        self.high_watermark = base;
     }
 }
 
@@ -42,23 +42,27 @@ mod tests {
     use host::Mono;
 
     use super::super::EndOffsets;
-    use super::super::tests::{partition_state, rules};
+    use super::super::tests::{default_rules, partition_state};
     use super::*;
     use crate::place::PartitionId;
 
     #[test]
     fn low_watermark_covers_every_replica_that_could_lead() {
-        let mut partition = Partition::new(PartitionId::new("t", 0), rules(), 0);
+        let mut partition = Partition::new(PartitionId::new("t", 0), default_rules(), 0);
         assert_eq!(partition.low_watermark(7), None);
         // Broker 3 is out of the ISR and fenced.
-        let ends = EndOffsets { end: 10, durable: 10 };
-        partition.update((&partition_state(1, 5, 7, &[1, 2]), &[3]), ends, Mono(0));
+        let ends = EndOffsets { log_end: 10, durable_end: 10 };
+        partition.apply_metadata((&partition_state(1, 5, 7, &[1, 2]), &[3]), ends, Mono(0));
         assert_eq!(partition.low_watermark(7), Some(-1));
-        assert!(partition.set_follower_start(2, 4) && !partition.set_follower_start(2, 4));
+        assert!(
+            partition.set_follower_start_offset(2, 4) && !partition.set_follower_start_offset(2, 4)
+        );
         assert_eq!(partition.low_watermark(7), Some(4));
-        assert!(partition.set_follower_start(2, 8) && partition.set_follower_start(3, 0));
+        assert!(
+            partition.set_follower_start_offset(2, 8) && partition.set_follower_start_offset(3, 0)
+        );
         assert_eq!(partition.low_watermark(7), Some(7));
-        partition.update((&partition_state(1, 5, 7, &[1, 2]), &[]), ends, Mono(0));
+        partition.apply_metadata((&partition_state(1, 5, 7, &[1, 2]), &[]), ends, Mono(0));
         assert_eq!(partition.low_watermark(7), Some(0), "broker 3 is no longer fenced");
     }
 }

@@ -2,12 +2,12 @@
 //! arrive while this broker is the leader, and take effect immediately. The log handles its own
 //! settings.
 
-use super::{Effects, Partition, Role};
+use super::{Partition, PartitionEffects, ReplicaRole};
 
 impl Partition {
     /// The minimum ISR size for acks=all, capped at the replica count.
     pub(super) fn min_isr(&self) -> usize {
-        self.min_isr.min(self.replicas)
+        self.min_isr.min(self.replica_count)
     }
 
     /// Sets the minimum ISR size for acks=all.
@@ -16,10 +16,10 @@ impl Partition {
     }
 
     /// Marks the topic as deleted.
-    pub(crate) fn remove(&mut self) -> Effects {
+    pub(crate) fn mark_deleted(&mut self) -> PartitionEffects {
         // Wake waiting fetches even if this broker was not the leader.
-        let effects = Effects { leadership_lost: true, ..self.retire() };
-        self.role = Role::Deleted;
+        let effects = PartitionEffects { leadership_lost: true, ..self.resign_for_shutdown() };
+        self.role = ReplicaRole::TopicDeleted;
         effects
     }
 }

@@ -20,20 +20,23 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 
-use super::groups::label;
-use crate::coding::Label;
-use crate::groups::entry::OffsetRecord;
+use super::groups::to_label;
+use crate::coding::PrefixedString;
+use crate::groups::entry::OffsetCommitRecord;
 use crate::groups::group::GroupMemberIdentity;
 use crate::groups::store::{CommittedOffset, StoredGroup};
 use crate::server::Broker;
-use crate::wire::{text, topic_name};
+use crate::wire::{str_bytes, topic_name};
 
 /// The maximum size of a commit's metadata string, in bytes (Kafka's `offset.metadata.max.bytes`).
-const MAX_METADATA_BYTES: usize = 4096;
+const MAX_OFFSET_METADATA_BYTES: usize = 4096;
 
 /// Handles OffsetCommit.
-pub(super) async fn commit(broker: &Broker, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let image = broker.control.metadata().full_image();
+pub(super) async fn commit_offsets(
+    broker: &Broker,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let image = broker.control_plane.metadata().unfiltered_image();
     let mut offsets = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -42,17 +45,17 @@ pub(super) async fn commit(broker: &Broker, request: OffsetCommitRequest) -> Off
             let metadata = part.committed_metadata.as_deref().unwrap_or_default();
             let error = if image.partition(&topic.name, number).is_none() {
                 Some(ResponseError::UnknownTopicOrPartition)
-            } else if metadata.len() > MAX_METADATA_BYTES {
+            } else if metadata.len() > MAX_OFFSET_METADATA_BYTES {
                 Some(ResponseError::OffsetMetadataTooLarge)
             } else if part.committed_offset < 0 {
                 Some(ResponseError::OffsetOutOfRange)
             } else {
-                offsets.push(OffsetRecord {
-                    topic: label(&topic.name),
+                offsets.push(OffsetCommitRecord {
+                    topic: to_label(&topic.name),
                     partition: number,
                     offset: part.committed_offset,
-                    epoch: (part.committed_leader_epoch.max(-1) + 1) as u32,
-                    metadata: Label::from(metadata),
+                    leader_epoch_plus_one: (part.committed_leader_epoch.max(-1) + 1) as u32,
+                    metadata: PrefixedString::from(metadata),
                 });
                 None
             };
@@ -60,12 +63,15 @@ pub(super) async fn commit(broker: &Broker, request: OffsetCommitRequest) -> Off
         });
         topics.push((topic.name.clone(), results.collect::<Vec<_>>()));
     }
-    let instance = request.group_instance_id.as_ref().map(label);
-    let member = GroupMemberIdentity { id: label(&request.member_id), instance_id: instance };
+    let instance = request.group_instance_id.as_ref().map(to_label);
+    let member =
+        GroupMemberIdentity { member_id: to_label(&request.member_id), instance_id: instance };
     let committer = (&member, request.generation_id_or_member_epoch);
     let committed = match offsets.is_empty() {
         true => Ok(()),
-        false => broker.groups.commit(&label(&request.group_id), committer, offsets).await,
+        false => {
+            broker.groups.commit_offsets(&to_label(&request.group_id), committer, offsets).await
+        }
     };
     let group_error = committed.err();
     let topics = topics.into_iter().map(|(name, parts)| {
@@ -79,27 +85,27 @@ pub(super) async fn commit(broker: &Broker, request: OffsetCommitRequest) -> Off
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-fn partition_response(
+fn offset_fetch_partition(
     index: i32,
     committed: Option<&CommittedOffset>,
     error: i16,
 ) -> OffsetFetchResponsePartition {
     let (offset, epoch) =
-        committed.map_or((-1, -1), |committed| (committed.offset, committed.epoch));
+        committed.map_or((-1, -1), |committed| (committed.offset, committed.leader_epoch));
     let metadata = committed.map_or("", |committed| &*committed.metadata);
     OffsetFetchResponsePartition::default()
         .with_partition_index(index)
         .with_committed_offset(offset)
         .with_committed_leader_epoch(epoch)
-        .with_metadata(Some(text(metadata)))
+        .with_metadata(Some(str_bytes(metadata)))
         .with_error_code(error)
 }
 
 /// Returns all of a group's committed offsets, by topic.
-fn all_offsets(stored: &StoredGroup) -> Vec<OffsetFetchResponseTopic> {
+fn all_committed_offsets(stored: &StoredGroup) -> Vec<OffsetFetchResponseTopic> {
     let mut topics: Vec<OffsetFetchResponseTopic> = Vec::new();
     for ((topic, index), committed) in &stored.offsets {
-        let part = partition_response(*index as i32, Some(committed), 0);
+        let part = offset_fetch_partition(*index as i32, Some(committed), 0);
         match topics.last_mut().filter(|last| **last.name == **topic) {
             Some(last) => last.partitions.push(part),
             None => {
@@ -112,13 +118,13 @@ fn all_offsets(stored: &StoredGroup) -> Vec<OffsetFetchResponseTopic> {
 }
 
 /// Handles OffsetFetch.
-pub(super) async fn fetch_offsets(
+pub(super) async fn fetch_committed_offsets(
     broker: &Broker,
     request: OffsetFetchRequest,
     version: i16,
 ) -> OffsetFetchResponse {
-    let found = broker.groups.fetch_offsets(&label(&request.group_id)).await;
-    let ahead = broker.control.bugs().offset_one_ahead;
+    let found = broker.groups.read_stored_group(&to_label(&request.group_id)).await;
+    let ahead = broker.control_plane.bugs().offset_one_ahead;
     let (stored, error) = match found {
         Ok(stored) => {
             let mut stored = stored.unwrap_or_default();
@@ -129,16 +135,16 @@ pub(super) async fn fetch_offsets(
     };
     let topic_response =
         |OffsetFetchRequestTopic { name, partition_indexes, .. }: OffsetFetchRequestTopic| {
-            let topic = label(&name);
+            let topic = to_label(&name);
             let parts = partition_indexes.into_iter().map(|index| {
                 let number = u32::try_from(index).unwrap_or(u32::MAX);
-                partition_response(index, stored.offsets.get(&(topic.clone(), number)), error)
+                offset_fetch_partition(index, stored.offsets.get(&(topic.clone(), number)), error)
             });
             OffsetFetchResponseTopic::default().with_name(name).with_partitions(parts.collect())
         };
     let topics = match request.topics {
         Some(topics) => topics.into_iter().map(topic_response).collect(),
-        None => all_offsets(&stored),
+        None => all_committed_offsets(&stored),
     };
     // Before version 2 only partitions have errors.
     let error = if version >= 2 { error } else { 0 };
@@ -146,12 +152,12 @@ pub(super) async fn fetch_offsets(
 }
 
 /// Handles OffsetDelete. Offsets of topics that the group subscribes to are not deleted.
-pub(super) async fn delete_offsets(
+pub(super) async fn delete_committed_offsets(
     broker: &Broker,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let out = OffsetDeleteResponse::default();
-    let group = label(&request.group_id);
+    let group = to_label(&request.group_id);
     let subscribed = match broker.groups.subscribed_topics(&group).await {
         Ok(subscribed) => subscribed,
         Err(why) => return out.with_error_code(why.code()),
@@ -161,7 +167,10 @@ pub(super) async fn delete_offsets(
     let unsubscribed = topics.clone().filter(|topic| !is_subscribed(&topic.name));
     let places = unsubscribed.flat_map(|topic| {
         let number = |index: i32| u32::try_from(index).unwrap_or(u32::MAX);
-        topic.partitions.iter().map(move |part| (label(&topic.name), number(part.partition_index)))
+        topic
+            .partitions
+            .iter()
+            .map(move |part| (to_label(&topic.name), number(part.partition_index)))
     });
     let deleted = broker.groups.delete_offsets(&group, places.collect()).await;
     let topics = topics.map(|topic| {

@@ -21,33 +21,33 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::Caller;
-use crate::coding::{Label, List};
+use super::ConnectedClient;
+use crate::coding::{CountedList, PrefixedString};
 use crate::groups::entry::MemberMetadata;
 use crate::groups::group::{GroupMemberIdentity, GroupResponse};
 use crate::server::Broker;
-use crate::wire::text;
+use crate::wire::str_bytes;
 
 /// The FindCoordinator key type for consumer groups. Transactions use a different one.
-const GROUP_KEY_TYPE: i8 = 0;
+const GROUP_COORDINATOR_KEY_TYPE: i8 = 0;
 /// The value of `authorized_operations` when no authorisation information is reported.
-const UNKNOWN_OPERATIONS: i32 = i32::MIN;
+const AUTHORIZED_OPS_OMITTED: i32 = i32::MIN;
 /// The first JoinGroup version in which a member must obtain its id before joining (KIP-394).
-const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
+const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// The maximum size of a member's protocol names and metadata, in bytes, so that a whole group fits
 /// in one log entry.
 const MAX_MEMBER_METADATA_BYTES: usize = 1 << 20;
 
-pub(super) fn label(text: &StrBytes) -> Label {
-    Label::from(&**text)
+pub(super) fn to_label(text: &StrBytes) -> PrefixedString {
+    PrefixedString::from(&**text)
 }
 
-fn to_str_bytes(label: &Label) -> StrBytes {
-    text(label)
+fn to_str_bytes(label: &PrefixedString) -> StrBytes {
+    str_bytes(label)
 }
 
 fn member_identity(id: &StrBytes, instance: &Option<StrBytes>) -> GroupMemberIdentity {
-    GroupMemberIdentity { id: label(id), instance_id: instance.as_ref().map(label) }
+    GroupMemberIdentity { member_id: to_label(id), instance_id: instance.as_ref().map(to_label) }
 }
 
 fn error_code(outcome: Result<(), ResponseError>) -> i16 {
@@ -62,17 +62,17 @@ pub(super) fn find_coordinator(
 ) -> FindCoordinatorResponse {
     let out = FindCoordinatorResponse::default().with_node_id((-1).into()).with_port(-1);
     let message = |text| (version > 0).then(|| StrBytes::from_static_str(text));
-    if request.key_type != GROUP_KEY_TYPE {
+    if request.key_type != GROUP_COORDINATOR_KEY_TYPE {
         // librdkafka would retry after any of the more descriptive error codes.
         return out
             .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code())
             .with_error_message(message("this broker has no transactions"));
     }
-    let controller = match broker.control.bugs().offsets_read_anywhere {
-        true => broker.replicas.common.rules.me,
-        false => broker.control.controller(),
+    let controller = match broker.control_plane.bugs().offsets_read_anywhere {
+        true => broker.replicas.context.rules.broker_id,
+        false => broker.control_plane.controller_id(),
     };
-    match broker.control.address_of(controller) {
+    match broker.control_plane.client_address_of(controller) {
         Some((host, port)) => out.with_node_id(controller.into()).with_host(host).with_port(port),
         None => out
             .with_error_code(ResponseError::CoordinatorNotAvailable.code())
@@ -81,28 +81,28 @@ pub(super) fn find_coordinator(
 }
 
 /// Handles JoinGroup.
-pub(super) async fn join(
+pub(super) async fn join_group(
     broker: &Broker,
-    caller: &Caller,
+    caller: &ConnectedClient,
     (request, client): (JoinGroupRequest, String),
     version: i16,
 ) -> JoinGroupResponse {
-    let own = &broker.own;
+    let own = &broker.settings;
     let ms = |ms: i32| u32::try_from(ms).unwrap_or(0);
     let session = std::time::Duration::from_millis(u64::from(ms(request.session_timeout_ms)));
     let size: usize = request.protocols.iter().map(|p| p.name.len() + p.metadata.len()).sum();
     // Before version 1, the session timeout is also the rebalance timeout.
     let rebalance =
         if version > 0 { request.rebalance_timeout_ms } else { request.session_timeout_ms };
-    let protocols = request.protocols.iter().map(|p| (label(&p.name), p.metadata.clone()));
+    let protocols = request.protocols.iter().map(|p| (to_label(&p.name), p.metadata.clone()));
     let member = MemberMetadata {
-        id: label(&request.member_id),
-        instance_id: request.group_instance_id.as_ref().map(label),
-        client_id: Label::from(&*client),
-        host: Label::from(&*caller.peer),
+        id: to_label(&request.member_id),
+        instance_id: request.group_instance_id.as_ref().map(to_label),
+        client_id: PrefixedString::from(&*client),
+        client_host: PrefixedString::from(&*caller.host_name),
         session_timeout_ms: ms(request.session_timeout_ms),
         rebalance_timeout_ms: ms(rebalance),
-        protocols: List(protocols.collect()),
+        protocols: CountedList(protocols.collect()),
         ..MemberMetadata::default()
     };
     let response = if request.group_id.is_empty() {
@@ -112,9 +112,9 @@ pub(super) async fn join(
     } else if size > MAX_MEMBER_METADATA_BYTES {
         GroupResponse::Rejected(ResponseError::GroupMaxSizeReached)
     } else {
-        let group = label(&request.group_id);
-        let kind = label(&request.protocol_type);
-        broker.groups.join(&group, &kind, member, version >= MEMBER_ID_REQUIRED_SINCE).await
+        let group = to_label(&request.group_id);
+        let kind = to_label(&request.protocol_type);
+        broker.groups.join_group(&group, &kind, member, version >= MEMBER_ID_REQUIRED_VERSION).await
     };
     let none = JoinGroupResponse::default()
         .with_generation_id(-1)
@@ -147,13 +147,13 @@ pub(super) async fn join(
 }
 
 /// Handles SyncGroup.
-pub(super) async fn sync(broker: &Broker, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(super) async fn sync_group(broker: &Broker, request: SyncGroupRequest) -> SyncGroupResponse {
     let member = member_identity(&request.member_id, &request.group_instance_id);
     let assignments =
-        request.assignments.iter().map(|one| (label(&one.member_id), one.assignment.clone()));
+        request.assignments.iter().map(|one| (to_label(&one.member_id), one.assignment.clone()));
     let sender = (&member, request.generation_id);
     let response =
-        broker.groups.sync(&label(&request.group_id), sender, assignments.collect()).await;
+        broker.groups.sync_group(&to_label(&request.group_id), sender, assignments.collect()).await;
     let out = SyncGroupResponse::default();
     match response {
         GroupResponse::Assignment(assignment) => out.with_assignment(assignment),
@@ -163,29 +163,35 @@ pub(super) async fn sync(broker: &Broker, request: SyncGroupRequest) -> SyncGrou
 }
 
 /// Handles Heartbeat.
-pub(super) async fn heartbeat(broker: &Broker, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(super) async fn group_heartbeat(
+    broker: &Broker,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
     let member = member_identity(&request.member_id, &request.group_instance_id);
     let result =
-        broker.groups.heartbeat(&label(&request.group_id), &member, request.generation_id).await;
+        broker.groups.heartbeat(&to_label(&request.group_id), &member, request.generation_id).await;
     HeartbeatResponse::default().with_error_code(error_code(result))
 }
 
 /// Handles LeaveGroup for one member or, from version 3, several.
-pub(super) async fn leave(
+pub(super) async fn leave_group(
     broker: &Broker,
     request: LeaveGroupRequest,
     version: i16,
 ) -> LeaveGroupResponse {
-    let group = label(&request.group_id);
+    let group = to_label(&request.group_id);
     let out = LeaveGroupResponse::default();
     if version < 3 {
-        let left = broker.groups.leave(&group, &member_identity(&request.member_id, &None)).await;
+        let left =
+            broker.groups.leave_group(&group, &member_identity(&request.member_id, &None)).await;
         return out.with_error_code(error_code(left));
     }
     let mut members = Vec::with_capacity(request.members.len());
     for MemberIdentity { member_id, group_instance_id, .. } in request.members {
-        let left =
-            broker.groups.leave(&group, &member_identity(&member_id, &group_instance_id)).await;
+        let left = broker
+            .groups
+            .leave_group(&group, &member_identity(&member_id, &group_instance_id))
+            .await;
         if left == Err(ResponseError::NotCoordinator) {
             return out.with_error_code(ResponseError::NotCoordinator.code());
         }
@@ -199,21 +205,21 @@ pub(super) async fn leave(
 }
 
 /// Handles DescribeGroups.
-pub(super) async fn describe(
+pub(super) async fn describe_groups(
     broker: &Broker,
     request: DescribeGroupsRequest,
     version: i16,
 ) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
     for id in request.groups {
-        groups.push(describe_one(broker, id, version).await);
+        groups.push(describe_one_group(broker, id, version).await);
     }
     DescribeGroupsResponse::default().with_groups(groups)
 }
 
-async fn describe_one(broker: &Broker, id: GroupId, version: i16) -> DescribedGroup {
-    let out = DescribedGroup::default().with_authorized_operations(UNKNOWN_OPERATIONS);
-    let described = broker.groups.describe(&label(&id)).await;
+async fn describe_one_group(broker: &Broker, id: GroupId, version: i16) -> DescribedGroup {
+    let out = DescribedGroup::default().with_authorized_operations(AUTHORIZED_OPS_OMITTED);
+    let described = broker.groups.describe_group(&to_label(&id)).await;
     let out = out.with_group_id(id);
     match described {
         Err(why) => out.with_error_code(why.code()),
@@ -227,7 +233,7 @@ async fn describe_one(broker: &Broker, id: GroupId, version: i16) -> DescribedGr
                     .with_member_id(to_str_bytes(&member.id))
                     .with_group_instance_id(instance)
                     .with_client_id(to_str_bytes(&member.client_id))
-                    .with_client_host(to_str_bytes(&member.host))
+                    .with_client_host(to_str_bytes(&member.client_host))
                     .with_member_metadata(metadata.clone())
                     .with_member_assignment(member.assignment.clone())
             });
@@ -240,13 +246,13 @@ async fn describe_one(broker: &Broker, id: GroupId, version: i16) -> DescribedGr
 }
 
 /// Handles ListGroups. Lists only the groups that this broker coordinates.
-pub(super) async fn list(
+pub(super) async fn list_groups(
     broker: &Broker,
     request: ListGroupsRequest,
     version: i16,
 ) -> ListGroupsResponse {
     let out = ListGroupsResponse::default();
-    let all = match broker.groups.list().await {
+    let all = match broker.groups.list_groups().await {
         Ok(all) => all,
         // Not an error: clients send ListGroups to every broker.
         Err(ResponseError::NotCoordinator) => return out,
@@ -269,13 +275,13 @@ pub(super) async fn list(
 }
 
 /// Handles DeleteGroups.
-pub(super) async fn delete(
+pub(super) async fn delete_groups(
     broker: &Arc<Broker>,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group in request.groups_names {
-        let deleted = broker.groups.delete(&label(&group)).await;
+        let deleted = broker.groups.delete_group(&to_label(&group)).await;
         let response = DeletableGroupResult::default().with_group_id(group);
         results.push(response.with_error_code(error_code(deleted)));
     }

@@ -18,17 +18,17 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{ListOffsetsResponse, OffsetForLeaderEpochResponse};
 
-use super::{PARTITION_OPEN_TIMEOUT, find_leader, find_replica};
+use super::{PARTITION_OPEN_TIMEOUT, find_replica, wait_for_leader_replica};
 use crate::replica::Replica;
 use crate::server::Broker;
 
 /// The special timestamp that requests the high watermark.
-const LATEST: i64 = -1;
+const LATEST_TIMESTAMP: i64 = -1;
 /// The special timestamp that requests the log start offset.
-const EARLIEST: i64 = -2;
+const EARLIEST_TIMESTAMP: i64 = -2;
 
 /// Handles ListOffsets.
-pub(super) async fn list(
+pub(super) async fn list_offsets(
     broker: &Broker,
     request: ListOffsetsRequest,
     version: i16,
@@ -48,10 +48,12 @@ pub(super) async fn list(
             let index = query.partition_index;
             let found = match seen.insert((topic.name.clone(), index)) {
                 false => Err(ResponseError::InvalidRequest),
-                true => match find_leader(broker, &topic.name, index, open_deadline).await {
-                    Ok(replica) => lookup_offset(&replica, &query, follower).await,
-                    Err(code) => Err(code),
-                },
+                true => {
+                    match wait_for_leader_replica(broker, &topic.name, index, open_deadline).await {
+                        Ok(replica) => lookup_offset(&replica, &query, follower).await,
+                        Err(code) => Err(code),
+                    }
+                }
             };
             partitions.push(match found {
                 Ok((time, offset, epoch)) => {
@@ -81,17 +83,17 @@ async fn lookup_offset(
     let (visible, epoch) = replica.with_partition(|partition| {
         partition.check_leader_epoch(query.current_leader_epoch)?;
         let visible = match follower {
-            true => Ok(replica.log.end()),
-            false => partition.visible_end(),
+            true => Ok(replica.log.end_offset()),
+            false => partition.consumer_fetch_limit(),
         };
-        Ok((visible, partition.epoch()))
+        Ok((visible, partition.leader_epoch()))
     })?;
     match query.timestamp {
-        EARLIEST => {
-            let start = replica.log.start();
+        EARLIEST_TIMESTAMP => {
+            let start = replica.log.start_offset();
             Ok((-1, start, replica.log.epoch_at(start)))
         }
-        LATEST => Ok((-1, visible?, epoch)),
+        LATEST_TIMESTAMP => Ok((-1, visible?, epoch)),
         time if time < 0 => Err(ResponseError::UnsupportedVersion),
         time => {
             let visible = visible?;
@@ -107,7 +109,7 @@ async fn lookup_offset(
 }
 
 /// Handles OffsetForLeaderEpoch.
-pub(super) fn epoch_end_offsets(
+pub(super) fn offsets_for_leader_epoch(
     broker: &Broker,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
@@ -120,10 +122,10 @@ pub(super) fn epoch_end_offsets(
             let found = find_replica(broker, &topic.topic, query.partition).and_then(|replica| {
                 let current = replica.with_partition(|partition| {
                     partition.check_leader_epoch(query.current_leader_epoch)?;
-                    Ok(partition.epoch())
+                    Ok(partition.leader_epoch())
                 })?;
                 Ok(match query.leader_epoch {
-                    epoch if epoch == current => (current, replica.log.end()),
+                    epoch if epoch == current => (current, replica.log.end_offset()),
                     // The epoch is undefined or has not started yet.
                     epoch if epoch < 0 || epoch > current => (-1, -1),
                     epoch => replica.log.end_of_epoch(epoch),

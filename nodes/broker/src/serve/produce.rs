@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Class, Mono, Thread, Work};
+use host::{IoClass, Mono, Thread, Work};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest};
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
@@ -17,72 +17,74 @@ use kafka_protocol::messages::{ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{HandlerResult, PARTITION_OPEN_TIMEOUT, QueuedRequest, RequestAction};
-use crate::batch::{self, Codec, Origin};
+use crate::batch::{self, BatchOrigin, Codec};
 use crate::event::BrokerEvent as Event;
 use crate::place::PartitionId;
 use crate::replica::{AppendedBatch, Replica};
 use crate::server::Broker;
-use crate::waits::{PendingProduce, WaitOutcome, WaiterKey};
+use crate::waits::{PendingProduce, ProduceWaitOutcome, ProduceWaiterKey};
 use crate::wire;
 
 /// The message class of produce responses.
-const PRODUCE: Class = Class("produce");
+const PRODUCE_MESSAGE_CLASS: IoClass = IoClass("produce");
 /// The first Produce version that supports zstd-compressed batches (KIP-110).
-const ZSTD_SINCE: i16 = 7;
+const ZSTD_MIN_PRODUCE_VERSION: i16 = 7;
 /// The upper limit on how long a request waits for replicas.
-const MAX_WAIT: Duration = Duration::from_secs(3600);
+const MAX_PRODUCE_WAIT: Duration = Duration::from_secs(3600);
 
 /// A produce request whose batches have been appended or rejected.
-pub(crate) struct Produce {
+pub(crate) struct AppendedProduce {
     version: i16,
-    correlation: i32,
+    correlation_id: i32,
     acks: i16,
     deadline: Mono,
     pending: Arc<PendingProduce>,
-    topics: Vec<(TopicName, Vec<PartitionResult>)>,
+    topics: Vec<(TopicName, Vec<PartitionAppendResult>)>,
 }
 
 /// The append result for one partition.
-struct PartitionResult {
+struct PartitionAppendResult {
     partition: i32,
-    outcome: Result<WaitingBatch, ProduceError>,
+    outcome: Result<BatchAwaitingAck, ProduceError>,
 }
 
 /// The error code for a rejected batch, with a message if there is more detail.
 struct ProduceError {
     code: ResponseError,
-    text: Option<String>,
+    message: Option<String>,
 }
 
 impl From<ResponseError> for ProduceError {
     fn from(code: ResponseError) -> ProduceError {
-        ProduceError { code, text: None }
+        ProduceError { code, message: None }
     }
 }
 
 /// An appended batch that is waiting to be acknowledged.
-struct WaitingBatch {
+struct BatchAwaitingAck {
     replica: Arc<Replica>,
     appended: AppendedBatch,
-    pending: Arc<PendingProduce>,
-    part: usize,
-    waiter_key: Option<WaiterKey>,
+    pending_produce: Arc<PendingProduce>,
+    outcome_index: usize,
+    waiter_key: Option<ProduceWaiterKey>,
 }
 
-impl Drop for WaitingBatch {
+impl Drop for BatchAwaitingAck {
     /// Cancels the waiter if the request is dropped early because its connection broke.
     fn drop(&mut self) {
-        if let (Some(name), None) = (self.waiter_key, self.pending.outcome(self.part)) {
+        if let (Some(name), None) =
+            (self.waiter_key, self.pending_produce.outcome(self.outcome_index))
+        {
             self.replica.cancel_waiter(name);
         }
     }
 }
 
 /// Appends the records of a produce request.
-pub(super) async fn append_request(
+pub(super) async fn append_produce_request(
     broker: &Arc<Broker>,
     thread: &Thread,
-    (version, correlation): (i16, i32),
+    (version, correlation_id): (i16, i32),
     request: ProduceRequest,
 ) -> RequestAction {
     let acks = request.acks;
@@ -95,9 +97,9 @@ pub(super) async fn append_request(
     // case.
     let timeout = match acks {
         -1 => Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
-        _ => MAX_WAIT,
+        _ => MAX_PRODUCE_WAIT,
     };
-    let deadline = broker.host.now() + timeout.min(MAX_WAIT);
+    let deadline = broker.host.now() + timeout.min(MAX_PRODUCE_WAIT);
     let parts = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let pending = PendingProduce::new(parts);
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
@@ -114,24 +116,25 @@ pub(super) async fn append_request(
                 Some(code) => Err(code.into()),
                 None => {
                     let target = (&topic.name, data, total_bytes as u64, open_deadline);
-                    append_partition(broker, thread, target, (version, acks), (&pending, number))
+                    append_to_partition(broker, thread, target, (version, acks), (&pending, number))
                         .await
                 }
             };
             if outcome.is_err() {
                 failed = true;
-                pending.settle(number, WaitOutcome::LeadershipLost);
+                pending.settle_partition(number, ProduceWaitOutcome::LeadershipLost);
             }
-            results.push(PartitionResult { partition, outcome });
+            results.push(PartitionAppendResult { partition, outcome });
             number += 1;
         }
         topics.push((topic.name, results));
     }
     match acks {
-        0 if failed => RequestAction::Close,
-        0 => RequestAction::Done,
+        0 if failed => RequestAction::CloseConnection,
+        0 => RequestAction::NoResponse,
         _ => {
-            let produce = Produce { version, correlation, acks, deadline, pending, topics };
+            let produce =
+                AppendedProduce { version, correlation_id, acks, deadline, pending, topics };
             RequestAction::Queue(Box::new(QueuedRequest::Produce(produce)))
         }
     }
@@ -139,71 +142,89 @@ pub(super) async fn append_request(
 
 /// Appends one partition's batch and registers its waiter. `total_bytes` is the size of all batches
 /// in the request. Waits until `open_deadline` for a partition that this broker is about to lead.
-async fn append_partition(
+async fn append_to_partition(
     broker: &Arc<Broker>,
     thread: &Thread,
     (topic, data, total_bytes, open_deadline): (&TopicName, PartitionProduceData, u64, Mono),
     (version, acks): (i16, i16),
-    (pending, part): (&Arc<PendingProduce>, usize),
-) -> Result<WaitingBatch, ProduceError> {
-    let replica = super::find_leader(broker, topic, data.index, open_deadline).await?;
+    (pending, outcome_index): (&Arc<PendingProduce>, usize),
+) -> Result<BatchAwaitingAck, ProduceError> {
+    let replica = super::wait_for_leader_replica(broker, topic, data.index, open_deadline).await?;
     let sent = data.records.unwrap_or_default();
     let bytes = sent.len() as u64;
-    let limits = replica.limits();
-    let check = || batch::batches(sent, Origin::Producer, &limits);
+    let limits = replica.size_limits();
+    let check = || batch::parse_batches(sent, BatchOrigin::Producer, &limits);
     let checked = thread.run(Work { kind: "crc32c", bytes }, check).await;
     let batch = match checked {
         Ok(mut batches) => batches.pop().ok_or(ResponseError::CorruptMessage)?,
         Err(error) => {
             let code =
                 ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::CorruptMessage);
-            emit_rejection(broker, &replica.place, code, "bad_batch");
-            return Err(ProduceError { code, text: Some(limits.explain(error, bytes)) });
+            emit_produce_rejection(broker, &replica.partition_id, code, "bad_batch");
+            return Err(ProduceError {
+                code,
+                message: Some(limits.rejection_message(error, bytes)),
+            });
         }
     };
-    if version < ZSTD_SINCE && batch.codec() == Some(Codec::Zstd) {
-        emit_rejection(
+    if version < ZSTD_MIN_PRODUCE_VERSION && batch.codec() == Some(Codec::Zstd) {
+        emit_produce_rejection(
             broker,
-            &replica.place,
+            &replica.partition_id,
             ResponseError::UnsupportedCompressionType,
             "early_zstd",
         );
         return Err(ResponseError::UnsupportedCompressionType.into());
     }
-    let records = u64::try_from(batch.header().count).unwrap_or(0);
+    let records = u64::try_from(batch.header().record_count).unwrap_or(0);
     let appended = replica.append(thread, acks, batch.into_retained(bytes, total_bytes)).await;
     let appended = match appended {
         Ok(appended) => appended,
         Err((code, why)) => {
-            emit_rejection(broker, &replica.place, code, why);
+            emit_produce_rejection(broker, &replica.partition_id, code, why);
             return Err(code.into());
         }
     };
-    if !appended.duplicate {
-        broker.indexer.add(&replica.place.topic, records, bytes);
+    if !appended.is_duplicate {
+        broker.indexer.queue_records(&replica.partition_id.topic, records, bytes);
     }
-    broker.hot.request(thread, &replica.place, appended.first, bytes).await;
+    broker.hot_log.log_request(thread, &replica.partition_id, appended.first_offset, bytes).await;
     let waiter_key = match acks {
         0 => {
-            pending.settle(part, WaitOutcome::Done);
+            pending.settle_partition(outcome_index, ProduceWaitOutcome::AcksMet);
             None
         }
-        _ => replica.register_waiter(thread, appended, acks, (pending, part)).await,
+        _ => replica.register_waiter(thread, appended, acks, (pending, outcome_index)).await,
     };
-    Ok(WaitingBatch { replica, appended, pending: pending.clone(), part, waiter_key })
+    Ok(BatchAwaitingAck {
+        replica,
+        appended,
+        pending_produce: pending.clone(),
+        outcome_index,
+        waiter_key,
+    })
 }
 
-fn emit_rejection(broker: &Broker, place: &PartitionId, code: ResponseError, why: &'static str) {
+fn emit_produce_rejection(
+    broker: &Broker,
+    place: &PartitionId,
+    code: ResponseError,
+    why: &'static str,
+) {
     broker.host.emit(Event::Refused { place: place.clone(), code: code.code(), why });
 }
 
-impl Produce {
+impl AppendedProduce {
     /// Waits until every partition is settled or the request times out, and builds the response.
-    pub(super) async fn respond(mut self, broker: &Broker, thread: &Thread) -> HandlerResult {
+    pub(super) async fn wait_and_respond(
+        mut self,
+        broker: &Broker,
+        thread: &Thread,
+    ) -> HandlerResult {
         let clock = broker.host.clock();
         if !self.pending.is_settled() {
             let left = self.deadline.since(clock.now());
-            let _ = clock.within(left, self.pending.settled()).await;
+            let _ = clock.timeout(left, self.pending.wait_until_settled()).await;
         }
         let mut responses = Vec::with_capacity(self.topics.len());
         for (name, parts) in std::mem::take(&mut self.topics) {
@@ -215,34 +236,37 @@ impl Produce {
             responses.push(topic.with_partition_responses(results));
         }
         let response = ProduceResponse::default().with_responses(responses);
-        let frame = wire::response(self.version, self.correlation, &response)?;
-        Ok(Some((PRODUCE, frame)))
+        let frame = wire::encode_response(self.version, self.correlation_id, &response)?;
+        Ok(Some((PRODUCE_MESSAGE_CLASS, frame)))
     }
 
     async fn partition_response(
         &self,
         broker: &Broker,
         thread: &Thread,
-        (topic, part): (&TopicName, PartitionResult),
+        (topic, part): (&TopicName, PartitionAppendResult),
     ) -> PartitionProduceResponse {
         let out = PartitionProduceResponse::default()
             .with_index(part.partition)
             .with_log_append_time_ms(-1);
         let outcome = match part.outcome {
-            Ok(waiting) => self.complete(broker, thread, waiting).await.map_err(ProduceError::from),
+            Ok(waiting) => self
+                .acknowledge_or_reject(broker, thread, waiting)
+                .await
+                .map_err(ProduceError::from),
             Err(error) => Err(error),
         };
         match outcome {
             Ok((first, start)) => out.with_base_offset(first).with_log_start_offset(start),
-            Err(ProduceError { code, text }) => {
+            Err(ProduceError { code, message }) => {
                 // Before version 8, the response has no error message.
-                let text = text.filter(|_| self.version >= 8).map(StrBytes::from_string);
+                let text = message.filter(|_| self.version >= 8).map(StrBytes::from_string);
                 // An unknown producer resets its state if the log start offset shows that its
                 // records were deleted. Otherwise it retries.
                 let start = match code {
                     ResponseError::UnknownProducerId => {
                         let replica = broker.replicas.get(topic, part.partition);
-                        replica.map_or(0, |replica| replica.log.start())
+                        replica.map_or(0, |replica| replica.log.start_offset())
                     }
                     _ => -1,
                 };
@@ -256,23 +280,23 @@ impl Produce {
 
     /// Acknowledges or rejects a batch. On success, returns its base offset and the log start
     /// offset.
-    async fn complete(
+    async fn acknowledge_or_reject(
         &self,
         broker: &Broker,
         thread: &Thread,
-        mut waiting: WaitingBatch,
+        mut waiting: BatchAwaitingAck,
     ) -> Result<(i64, i64), ResponseError> {
         let waiter_key = waiting.waiter_key.take();
-        let WaitingBatch { replica, appended, part, .. } = &waiting;
-        let acknowledged = match self.pending.outcome(*part) {
-            Some(WaitOutcome::Done) => {
-                let end = replica.with_partition(|partition| partition.watermark());
-                match broker.watermarks.update(thread, &replica.place, end).await {
-                    Ok(()) => replica.acknowledge(*appended, self.acks),
+        let BatchAwaitingAck { replica, appended, outcome_index, .. } = &waiting;
+        let acknowledged = match self.pending.outcome(*outcome_index) {
+            Some(ProduceWaitOutcome::AcksMet) => {
+                let end = replica.with_partition(|partition| partition.high_watermark());
+                match broker.watermarks.update(thread, &replica.partition_id, end).await {
+                    Ok(()) => replica.acknowledge_batch(*appended, self.acks),
                     Err(_) => Err((ResponseError::KafkaStorageError, "watermark_not_noted")),
                 }
             }
-            Some(WaitOutcome::LeadershipLost) => {
+            Some(ProduceWaitOutcome::LeadershipLost) => {
                 let deleted =
                     replica.with_partition(|partition| partition.check_leader_epoch(-1)).err();
                 let deleted =
@@ -287,9 +311,9 @@ impl Produce {
             }
         };
         if let Err((code, why)) = acknowledged {
-            emit_rejection(broker, &replica.place, code, why);
+            emit_produce_rejection(broker, &replica.partition_id, code, why);
             return Err(code);
         }
-        Ok((appended.first, replica.log.start()))
+        Ok((appended.first_offset, replica.log.start_offset()))
     }
 }

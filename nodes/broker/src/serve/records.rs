@@ -14,18 +14,18 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use super::{PARTITION_OPEN_TIMEOUT, find_leader};
+use super::{PARTITION_OPEN_TIMEOUT, wait_for_leader_replica};
 use crate::replica::Replica;
 use crate::server::Broker;
 
 /// The special offset that means the high watermark.
-const HIGH_WATERMARK: i64 = -1;
+const HIGH_WATERMARK_SENTINEL: i64 = -1;
 
 /// A replica and its new log start offset, which its followers may not have applied yet.
-type LocalDeletion = Result<(Arc<Replica>, i64), ResponseError>;
+type LocalDeleteRecordsResult = Result<(Arc<Replica>, i64), ResponseError>;
 
 /// Handles DeleteRecords.
-pub(super) async fn delete(
+pub(super) async fn delete_records(
     broker: &Broker,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
@@ -38,10 +38,11 @@ pub(super) async fn delete(
         for query in topic.partitions {
             let index = query.partition_index;
             let open_deadline = now + PARTITION_OPEN_TIMEOUT;
-            let deletion = match find_leader(broker, &topic.name, index, open_deadline).await {
-                Ok(replica) => delete_locally(replica, query.offset).await,
-                Err(code) => Err(code),
-            };
+            let deletion =
+                match wait_for_leader_replica(broker, &topic.name, index, open_deadline).await {
+                    Ok(replica) => delete_local_records(replica, query.offset).await,
+                    Err(code) => Err(code),
+                };
             partitions.push((index, deletion));
         }
         topics.push((topic.name, partitions));
@@ -50,7 +51,9 @@ pub(super) async fn delete(
     for (name, partitions) in topics {
         let mut results = Vec::with_capacity(partitions.len());
         for (index, deletion) in partitions {
-            results.push(wait_for_followers(deletion, deadline).await.with_partition_index(index));
+            results.push(
+                wait_for_follower_deletion(deletion, deadline).await.with_partition_index(index),
+            );
         }
         responses
             .push(DeleteRecordsTopicResult::default().with_name(name).with_partitions(results));
@@ -59,21 +62,21 @@ pub(super) async fn delete(
 }
 
 /// Deletes the local records before `offset`.
-async fn delete_locally(replica: Arc<Replica>, offset: i64) -> LocalDeletion {
-    let visible = replica.with_partition(|partition| partition.visible_end())?;
-    let start = if offset == HIGH_WATERMARK { visible } else { offset };
+async fn delete_local_records(replica: Arc<Replica>, offset: i64) -> LocalDeleteRecordsResult {
+    let visible = replica.with_partition(|partition| partition.consumer_fetch_limit())?;
+    let start = if offset == HIGH_WATERMARK_SENTINEL { visible } else { offset };
     if !(0..=visible).contains(&start) {
         return Err(ResponseError::OffsetOutOfRange);
     }
-    match replica.log.advance_start(start).await {
+    match replica.log.advance_start_offset(start).await {
         Ok(()) => Ok((replica, start)),
         Err(_) => Err(ResponseError::KafkaStorageError),
     }
 }
 
 /// Waits for the followers to apply the deletion, and returns the partition's result.
-async fn wait_for_followers(
-    deletion: LocalDeletion,
+async fn wait_for_follower_deletion(
+    deletion: LocalDeleteRecordsResult,
     deadline: Mono,
 ) -> DeleteRecordsPartitionResult {
     let low = match deletion {

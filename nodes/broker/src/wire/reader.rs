@@ -11,57 +11,57 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 
-use crate::api::schema::{Group, Kind, Schema};
+use crate::api::schema::{MessageSchema, StructSchema, WireType};
 
 /// The limit per message on elements that grow when decoded: structs, strings and unknown tagged
 /// fields. Each takes at most about 200 bytes.
-pub(crate) const MAX_ELEMENTS: usize = 32_768;
+pub(crate) const MAX_MESSAGE_ELEMENTS: usize = 32_768;
 /// The maximum length of a string, in bytes.
 const MAX_STRING_LEN: usize = i16::MAX as usize;
 
 /// The reason that a message failed validation.
 pub(crate) type ParseError = &'static str;
 
-const TRUNCATED: ParseError = "message is truncated";
-const INVALID_UTF8: ParseError = "string is not valid UTF-8";
+const TRUNCATED_ERROR: ParseError = "message is truncated";
+const INVALID_UTF8_ERROR: ParseError = "string is not valid UTF-8";
 
 /// A cursor over a message that is stored in one or more slices.
 #[derive(Clone)]
-pub(crate) struct Reader<'a> {
-    current: &'a [u8],
+pub(crate) struct WireReader<'a> {
+    current_slice: &'a [u8],
     /// The remaining slices, in reverse order.
     later_slices: Vec<&'a [u8]>,
-    left: usize,
+    remaining_bytes: usize,
     version: i16,
     flexible: bool,
     element_budget: usize,
 }
 
 /// Validates a message against `schema` at `version`, and returns the number of trailing bytes.
-pub(super) fn validate(
-    mut reader: Reader<'_>,
-    schema: &Schema,
+pub(super) fn validate_message(
+    mut reader: WireReader<'_>,
+    schema: &MessageSchema,
     version: i16,
 ) -> Result<usize, ParseError> {
-    reader.set_version(version, version >= schema.flexible);
-    reader.group(schema.body)?;
-    Ok(reader.left)
+    reader.set_version(version, version >= schema.first_flexible_version);
+    reader.validate_struct(schema.body)?;
+    Ok(reader.remaining_bytes)
 }
 
-impl<'a> Reader<'a> {
+impl<'a> WireReader<'a> {
     /// Creates a reader over the concatenated slices, initially in non-flexible mode.
-    pub(super) fn new(parts: impl Iterator<Item = &'a Bytes>) -> Reader<'a> {
+    pub(super) fn new(parts: impl Iterator<Item = &'a Bytes>) -> WireReader<'a> {
         let mut later_slices: Vec<&[u8]> = parts.map(|part| &part[..]).collect();
         later_slices.reverse();
-        let left = later_slices.iter().map(|part| part.len()).sum();
-        let current = later_slices.pop().unwrap_or_default();
-        Reader {
-            current,
+        let remaining_bytes = later_slices.iter().map(|part| part.len()).sum();
+        let current_slice = later_slices.pop().unwrap_or_default();
+        WireReader {
+            current_slice,
             later_slices,
-            left,
+            remaining_bytes,
             version: 0,
             flexible: false,
-            element_budget: MAX_ELEMENTS,
+            element_budget: MAX_MESSAGE_ELEMENTS,
         }
     }
 
@@ -76,65 +76,66 @@ impl<'a> Reader<'a> {
     }
 
     /// The number of unread bytes.
-    pub(super) fn left(&self) -> usize {
-        self.left
+    pub(super) fn remaining_bytes(&self) -> usize {
+        self.remaining_bytes
     }
 
     /// Skips `n` bytes.
     pub(super) fn skip(&mut self, n: usize) -> Result<(), ParseError> {
-        self.left = self.left.checked_sub(n).ok_or(TRUNCATED)?;
+        self.remaining_bytes = self.remaining_bytes.checked_sub(n).ok_or(TRUNCATED_ERROR)?;
         let mut missing = n;
-        while missing > self.current.len() {
-            missing -= self.current.len();
-            self.current = self.later_slices.pop().ok_or(TRUNCATED)?;
+        while missing > self.current_slice.len() {
+            missing -= self.current_slice.len();
+            self.current_slice = self.later_slices.pop().ok_or(TRUNCATED_ERROR)?;
         }
-        self.current = &self.current[missing..];
+        self.current_slice = &self.current_slice[missing..];
         Ok(())
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], ParseError> {
-        if let Some((taken, rest)) = self.current.split_first_chunk::<N>() {
-            (self.current, self.left) = (rest, self.left - N);
+    pub(super) fn read_byte_array<const N: usize>(&mut self) -> Result<[u8; N], ParseError> {
+        if let Some((taken, rest)) = self.current_slice.split_first_chunk::<N>() {
+            (self.current_slice, self.remaining_bytes) = (rest, self.remaining_bytes - N);
             return Ok(*taken);
         }
         let mut out = [0; N];
-        self.copy(&mut out)?;
+        self.read_exact(&mut out)?;
         Ok(out)
     }
 
     /// Fills `out` with the next bytes, which may span slices.
-    fn copy(&mut self, out: &mut [u8]) -> Result<(), ParseError> {
-        self.left = self.left.checked_sub(out.len()).ok_or(TRUNCATED)?;
+    fn read_exact(&mut self, out: &mut [u8]) -> Result<(), ParseError> {
+        self.remaining_bytes =
+            self.remaining_bytes.checked_sub(out.len()).ok_or(TRUNCATED_ERROR)?;
         let mut out = out;
         while !out.is_empty() {
-            if self.current.is_empty() {
-                self.current = self.later_slices.pop().ok_or(TRUNCATED)?;
+            if self.current_slice.is_empty() {
+                self.current_slice = self.later_slices.pop().ok_or(TRUNCATED_ERROR)?;
             }
-            let n = out.len().min(self.current.len());
+            let n = out.len().min(self.current_slice.len());
             let (now, rest) = out.split_at_mut(n);
-            now.copy_from_slice(&self.current[..n]);
-            (self.current, out) = (&self.current[n..], rest);
+            now.copy_from_slice(&self.current_slice[..n]);
+            (self.current_slice, out) = (&self.current_slice[n..], rest);
         }
         Ok(())
     }
 
-    pub(super) fn i16(&mut self) -> Result<i16, ParseError> {
-        self.array().map(i16::from_be_bytes)
+    pub(super) fn read_i16(&mut self) -> Result<i16, ParseError> {
+        self.read_byte_array().map(i16::from_be_bytes)
     }
 
-    pub(super) fn i32(&mut self) -> Result<i32, ParseError> {
-        self.array().map(i32::from_be_bytes)
+    pub(super) fn read_i32(&mut self) -> Result<i32, ParseError> {
+        self.read_byte_array().map(i32::from_be_bytes)
     }
 
-    pub(super) fn i64(&mut self) -> Result<i64, ParseError> {
-        self.array().map(i64::from_be_bytes)
+    pub(super) fn read_i64(&mut self) -> Result<i64, ParseError> {
+        self.read_byte_array().map(i64::from_be_bytes)
     }
 
     /// Reads an unsigned 32-bit varint of at most five bytes.
-    fn varint(&mut self) -> Result<usize, ParseError> {
+    fn read_varint(&mut self) -> Result<usize, ParseError> {
         let mut value = 0u64;
         for i in 0..5 {
-            let [byte] = self.array::<1>()?;
+            let [byte] = self.read_byte_array::<1>()?;
             value |= u64::from(byte & 0x7f) << (7 * i);
             if byte < 0x80 {
                 let value = u32::try_from(value).map_err(|_| "a varint is too large")?;
@@ -145,11 +146,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length prefix. `None` means null.
-    pub(super) fn length(&mut self, wide: bool) -> Result<Option<usize>, ParseError> {
+    pub(super) fn read_length_prefix(&mut self, wide: bool) -> Result<Option<usize>, ParseError> {
         if self.flexible {
-            return Ok(self.varint()?.checked_sub(1));
+            return Ok(self.read_varint()?.checked_sub(1));
         }
-        let length = if wide { i64::from(self.i32()?) } else { i64::from(self.i16()?) };
+        let length = if wide { i64::from(self.read_i32()?) } else { i64::from(self.read_i16()?) };
         if length == -1 {
             return Ok(None);
         }
@@ -157,51 +158,51 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a nullable string.
-    pub(super) fn text(&mut self) -> Result<Option<Cow<'a, str>>, ParseError> {
-        let Some(length) = self.length(false)? else {
+    pub(super) fn read_nullable_string(&mut self) -> Result<Option<Cow<'a, str>>, ParseError> {
+        let Some(length) = self.read_length_prefix(false)? else {
             return Ok(None);
         };
         if length > MAX_STRING_LEN {
             return Err("a string is too long");
         }
-        if length > self.left {
-            return Err(TRUNCATED);
+        if length > self.remaining_bytes {
+            return Err(TRUNCATED_ERROR);
         }
-        if let Some((taken, rest)) = self.current.split_at_checked(length) {
-            (self.current, self.left) = (rest, self.left - length);
-            let text = std::str::from_utf8(taken).map_err(|_| INVALID_UTF8)?;
+        if let Some((taken, rest)) = self.current_slice.split_at_checked(length) {
+            (self.current_slice, self.remaining_bytes) = (rest, self.remaining_bytes - length);
+            let text = std::str::from_utf8(taken).map_err(|_| INVALID_UTF8_ERROR)?;
             return Ok(Some(Cow::Borrowed(text)));
         }
         let mut out = vec![0; length];
-        self.copy(&mut out)?;
-        String::from_utf8(out).map(|text| Some(Cow::Owned(text))).map_err(|_| INVALID_UTF8)
+        self.read_exact(&mut out)?;
+        String::from_utf8(out).map(|text| Some(Cow::Owned(text))).map_err(|_| INVALID_UTF8_ERROR)
     }
 
-    pub(super) fn validate_field(&mut self, kind: &Kind) -> Result<(), ParseError> {
+    pub(super) fn validate_field(&mut self, kind: &WireType) -> Result<(), ParseError> {
         match kind {
-            Kind::Fixed(n) => self.skip(*n),
-            Kind::Text(optional) => match self.text()? {
+            WireType::Fixed(n) => self.skip(*n),
+            WireType::Text(optional) => match self.read_nullable_string()? {
                 None if !optional => Err("non-nullable string is null"),
                 _ => Ok(()),
             },
-            Kind::Blob => match self.length(true)? {
+            WireType::Blob => match self.read_length_prefix(true)? {
                 None => Ok(()),
                 Some(length) => self.skip(length),
             },
-            Kind::List(of, optional) => match self.length(true)? {
+            WireType::Array(of, optional) => match self.read_length_prefix(true)? {
                 None if *optional => Ok(()),
                 None => Err("non-nullable array is null"),
-                Some(count) => self.list(of, count),
+                Some(count) => self.validate_array(of, count),
             },
-            Kind::Group(group) => self.group(group),
+            WireType::Struct(group) => self.validate_struct(group),
         }
     }
 
-    fn list(&mut self, of: &Kind, count: usize) -> Result<(), ParseError> {
-        if count > self.left / self.min_size(of).max(1) {
+    fn validate_array(&mut self, of: &WireType, count: usize) -> Result<(), ParseError> {
+        if count > self.remaining_bytes / self.min_encoded_size(of).max(1) {
             return Err("array length exceeds the remaining bytes");
         }
-        if let Kind::Fixed(n) = of {
+        if let WireType::Fixed(n) = of {
             return self.skip(count * n);
         }
         self.element_budget =
@@ -212,52 +213,54 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn group(&mut self, group: &Group) -> Result<(), ParseError> {
-        group.kinds(self.version).try_for_each(|kind| self.validate_field(kind))?;
-        self.tags(|reader, tag| match group.tagged.iter().find(|t| t.0 as usize == tag) {
-            None => Ok(false),
-            Some(known) if known.2 > reader.version => {
-                Err("tagged field is not valid in this version")
+    fn validate_struct(&mut self, group: &StructSchema) -> Result<(), ParseError> {
+        group.field_types(self.version).try_for_each(|kind| self.validate_field(kind))?;
+        self.read_tagged_fields(|reader, tag| {
+            match group.tagged_fields.iter().find(|t| t.0 as usize == tag) {
+                None => Ok(false),
+                Some(known) if known.2 > reader.version => {
+                    Err("tagged field is not valid in this version")
+                }
+                Some(known) => reader.validate_field(&known.1).map(|()| true),
             }
-            Some(known) => reader.validate_field(&known.1).map(|()| true),
         })
     }
 
     /// Skips the tagged fields of a header. None of them is known.
-    pub(super) fn header_tags(&mut self) -> Result<(), ParseError> {
+    pub(super) fn skip_header_tags(&mut self) -> Result<(), ParseError> {
         self.flexible = true;
-        self.tags(|_, _| Ok(false))
+        self.read_tagged_fields(|_, _| Ok(false))
     }
 
     /// Reads the tagged fields at the end of a struct, if the version is flexible. `read` is called
     /// with each tag. It either consumes the whole field and returns `true`, or consumes nothing
     /// and returns `false`.
-    pub(super) fn tags(
+    pub(super) fn read_tagged_fields(
         &mut self,
         mut read: impl FnMut(&mut Self, usize) -> Result<bool, ParseError>,
     ) -> Result<(), ParseError> {
         if !self.flexible {
             return Ok(());
         }
-        let count = self.varint()?;
+        let count = self.read_varint()?;
         // Each field takes at least two bytes: a tag and a length.
-        if count > self.left / 2 {
+        if count > self.remaining_bytes / 2 {
             return Err("tagged field count exceeds the remaining bytes");
         }
         self.element_budget =
             self.element_budget.checked_sub(count).ok_or("a message has too many elements")?;
         let mut previous = None;
         for _ in 0..count {
-            let tag = self.varint()?;
+            let tag = self.read_varint()?;
             if previous.is_some_and(|previous| tag <= previous) {
                 return Err("tagged fields are not in ascending order");
             }
             previous = Some(tag);
-            let length = self.varint()?;
-            let left_after = self.left.checked_sub(length).ok_or(TRUNCATED)?;
+            let length = self.read_varint()?;
+            let left_after = self.remaining_bytes.checked_sub(length).ok_or(TRUNCATED_ERROR)?;
             if !read(self, tag)? {
                 self.skip(length)?;
-            } else if self.left != left_after {
+            } else if self.remaining_bytes != left_after {
                 return Err("tagged field does not match its declared length");
             }
         }
@@ -265,15 +268,16 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the minimum encoded size of `kind`, in bytes.
-    fn min_size(&self, kind: &Kind) -> usize {
+    fn min_encoded_size(&self, kind: &WireType) -> usize {
         match kind {
-            Kind::Fixed(n) => *n,
-            Kind::Text(_) if self.flexible => 1,
-            Kind::Text(_) => 2,
-            Kind::Blob | Kind::List(..) if self.flexible => 1,
-            Kind::Blob | Kind::List(..) => 4,
-            Kind::Group(group) => {
-                let fields = group.kinds(self.version).map(|kind| self.min_size(kind));
+            WireType::Fixed(n) => *n,
+            WireType::Text(_) if self.flexible => 1,
+            WireType::Text(_) => 2,
+            WireType::Blob | WireType::Array(..) if self.flexible => 1,
+            WireType::Blob | WireType::Array(..) => 4,
+            WireType::Struct(group) => {
+                let fields =
+                    group.field_types(self.version).map(|kind| self.min_encoded_size(kind));
                 usize::from(self.flexible) + fields.sum::<usize>()
             }
         }

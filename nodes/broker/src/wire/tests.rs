@@ -9,16 +9,20 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Message, VersionRange};
 
 use super::*;
-use crate::api::{APIS, find};
+use crate::api::{APIS, find_api};
 
 mod hostile;
 mod samples;
 
-const LIMITS: Limits =
-    Limits { batch: 1 << 20, decompressed: 1 << 20, buffered: 1 << 20, request: 1 << 20 };
+const TEST_SIZE_LIMITS: SizeLimits = SizeLimits {
+    batch_max: 1 << 20,
+    decompressed_max: 1 << 20,
+    buffered_max: 1 << 20,
+    request_max: 1 << 20,
+};
 
 /// Decodes a message and asserts that no bytes remain.
-fn read<T: Encodable + Decodable>(bytes: &[u8], version: i16) -> T {
+fn decode_exact<T: Encodable + Decodable>(bytes: &[u8], version: i16) -> T {
     let mut rest = Bytes::copy_from_slice(bytes);
     let read = T::decode(&mut rest, version).unwrap();
     assert!(rest.is_empty(), "{version}: {} bytes are left", rest.len());
@@ -31,26 +35,30 @@ where
     R: KafkaRequest + Debug,
     R::Response: PartialEq + Debug,
 {
-    let api = find(R::KEY).unwrap();
-    for version in api.served.0..=api.served.1 {
-        let plain = samples::body(api.request, version);
-        let sent: R = read(&plain, version);
+    let api = find_api(R::KEY).unwrap();
+    for version in api.served_versions.0..=api.served_versions.1 {
+        let plain = samples::sample_message_body(api.request_schema, version);
+        let sent: R = decode_exact(&plain, version);
         let frame = encode_request(version, 77, "somebody", &sent).unwrap().to_bytes();
-        let got = request(frame.clone(), &LIMITS).unwrap();
-        assert_eq!((got.api, got.version, got.correlation), (api.key, version, 77));
+        let got = parse_request(frame.clone(), &TEST_SIZE_LIMITS).unwrap();
+        assert_eq!((got.api_key, got.version, got.correlation_id), (api.key, version, 77));
         assert_eq!(encoded(&got.body, version), plain, "{:?} {version}", api.key);
         // A truncated request is rejected, and trailing bytes are ignored.
         for cut in 0..frame.len() {
-            assert!(request(frame.slice(..cut), &LIMITS).is_err(), "{:?} {version} {cut}", api.key);
+            assert!(
+                parse_request(frame.slice(..cut), &TEST_SIZE_LIMITS).is_err(),
+                "{:?} {version} {cut}",
+                api.key
+            );
         }
         let longer = [&frame[..], &[0]].concat();
-        let got = request(longer, &LIMITS).unwrap();
+        let got = parse_request(longer, &TEST_SIZE_LIMITS).unwrap();
         assert_eq!(encoded(&got.body, version), plain, "{:?} {version}", api.key);
 
-        let plain = samples::body(api.response, version);
-        let reply: R::Response = read(&plain, version);
-        let frame = response(version, 78, &reply).unwrap();
-        assert_eq!(correlation(&frame), Some(78));
+        let plain = samples::sample_message_body(api.response_schema, version);
+        let reply: R::Response = decode_exact(&plain, version);
+        let frame = encode_response(version, 78, &reply).unwrap();
+        assert_eq!(response_correlation_id(&frame), Some(78));
         let frame = frame.to_bytes();
         assert!(frame.ends_with(&plain), "{:?} {version}", api.key);
         assert_eq!(
@@ -92,12 +100,12 @@ fn zero_copy_codecs_match_kafka_protocol() {
     let batches = [Bytes::from_static(b"one batch"), Bytes::from_static(b"and another")];
     for version in 3..=9 {
         let partitions = vec![(0, batches[0].clone()), (5, batches[1].clone())];
-        let topics = vec![ProducedTopic { name: "t".into(), partitions }];
-        let sent = ZeroCopyProduce { acks: -1, timeout_ms: 1500, topics };
+        let topics = vec![ProduceTopicBatches { name: "t".into(), partitions }];
+        let sent = ZeroCopyProduceRequest { acks: -1, timeout_ms: 1500, topics };
         let frame = encode_request(version, 1, "c", &sent).unwrap();
         // The frame shares the producer's slices.
         assert!(frame.parts().any(|p| p.as_ptr() == batches[0].as_ptr()));
-        let got = request(frame, &LIMITS).unwrap();
+        let got = parse_request(frame, &TEST_SIZE_LIMITS).unwrap();
         let RequestKind::Produce(got) = got.body else { panic!("expected a Produce request") };
         let shared = got.topic_data[0].partition_data[0].records.as_ref().unwrap();
         assert_eq!(shared.as_ptr(), batches[0].as_ptr());
@@ -111,21 +119,21 @@ fn zero_copy_codecs_match_kafka_protocol() {
         records.push(batches[1].clone());
         let full = FetchedPartition {
             partition: 3,
-            watermark: 40,
-            start: if version >= 5 { 2 } else { -1 },
-            diverging: (version >= 12).then_some((4, 17)),
-            leader: (version >= 12).then_some((2, 5)),
+            high_watermark: 40,
+            log_start_offset: if version >= 5 { 2 } else { -1 },
+            diverging_epoch: (version >= 12).then_some((4, 17)),
+            current_leader: (version >= 12).then_some((2, 5)),
             records,
             ..FetchedPartition::default()
         };
-        let none = FetchedPartition { start: -1, ..FetchedPartition::default() };
-        let empty = FetchedPartition { partition: 4, error: 1, ..none };
+        let none = FetchedPartition { log_start_offset: -1, ..FetchedPartition::default() };
+        let empty = FetchedPartition { partition: 4, error_code: 1, ..none };
         let topic = FetchedTopic { name: "topic".into(), partitions: vec![full, empty] };
-        let reply = FetchResult { error: 0, topics: vec![topic] };
+        let reply = ZeroCopyFetchResponse { error_code: 0, topics: vec![topic] };
         assert_eq!(reply.record_bytes(), 20);
-        let frame = reply.response(version, 9).unwrap();
+        let frame = reply.encode_frame(version, 9).unwrap();
         assert!(frame.parts().any(|p| p.as_ptr() == batches[1].as_ptr()));
-        let got = decode_response::<ZeroCopyFetch>(version, frame.clone()).unwrap();
+        let got = decode_response::<ZeroCopyFetchRequest>(version, frame.clone()).unwrap();
         assert_eq!(got, reply);
         let shared = &got.topics[0].partitions[0].records;
         assert!(shared.parts().map(|p| p.as_ptr()).eq(batches.iter().map(|b| b.as_ptr())));
@@ -148,25 +156,31 @@ fn zero_copy_codecs_match_kafka_protocol() {
 #[test]
 fn advertised_and_served_versions_are_consistent() {
     for api in APIS {
-        let (first, last) = api.served;
+        let (first, last) = api.served_versions;
         let known = known(api.key);
         assert!(known.min <= first && last <= known.max, "{:?}", api.key);
-        let Some((advertised_first, advertised_last)) = api.advertised else { continue };
+        let Some((advertised_first, advertised_last)) = api.advertised_versions else { continue };
         assert_eq!(advertised_last, last, "{:?}", api.key);
         assert!(advertised_first <= first);
         // The first flexible request and response versions match `kafka-protocol`.
         for version in first..=last {
             let flexible = api.key.request_header_version(version) > 1;
-            assert_eq!(flexible, version >= api.request.flexible, "{:?} {version}", api.key);
+            assert_eq!(
+                flexible,
+                version >= api.request_schema.first_flexible_version,
+                "{:?} {version}",
+                api.key
+            );
             let flexible = api.key.response_header_version(version) > 0;
-            let ours = version >= api.response.flexible && api.key != ApiKey::ApiVersions;
+            let ours = version >= api.response_schema.first_flexible_version
+                && api.key != ApiKey::ApiVersions;
             assert_eq!(flexible, ours, "{:?} {version}", api.key);
         }
     }
 }
 
 /// Builds a request of any version from a header and an encoded body.
-fn raw(key: i16, version: i16, body: &[u8]) -> Bytes {
+fn raw_request_frame(key: i16, version: i16, body: &[u8]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(key);
     out.put_i16(version);
@@ -177,9 +191,9 @@ fn raw(key: i16, version: i16, body: &[u8]) -> Bytes {
     out.freeze()
 }
 
-fn rejection(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
-    match request(raw(key, version, body), &LIMITS) {
-        Err(Malformed::UnsupportedVersion(sent)) => {
+fn version_rejection_response(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
+    match parse_request(raw_request_frame(key, version, body), &TEST_SIZE_LIMITS) {
+        Err(RequestParseError::UnsupportedVersion(sent)) => {
             unsupported_version_response(&sent).map(|reply| reply.to_bytes())
         }
         other => panic!("{other:?}"),
@@ -189,7 +203,7 @@ fn rejection(key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
 #[test]
 fn too_new_api_versions_request_gets_version_0_response() {
     for version in [4, 5, 99] {
-        let mut reply = rejection(18, version, b"\x01\x02\x03whatever").unwrap();
+        let mut reply = version_rejection_response(18, version, b"\x01\x02\x03whatever").unwrap();
         assert_eq!(reply.split_to(4)[..], 41i32.to_be_bytes());
         let reply = ApiVersionsResponse::decode(&mut reply, 0).unwrap();
         assert_eq!(reply.error_code, 35);
@@ -241,11 +255,11 @@ fn advertised_only_versions_are_rejected_in_their_own_format() {
             throttle,
         ]
         .concat();
-        assert_eq!(rejection(0, version, &body).unwrap(), reply, "{version}");
+        assert_eq!(version_rejection_response(0, version, &body).unwrap(), reply, "{version}");
         let acks_zero = [&b"\0\0\0\0\x05\xdc"[..], topic, records].concat();
-        assert_eq!(rejection(0, version, &acks_zero), None);
+        assert_eq!(version_rejection_response(0, version, &acks_zero), None);
         for cut in 0..body.len() {
-            assert_eq!(rejection(0, version, &body[..cut]), None);
+            assert_eq!(version_rejection_response(0, version, &body[..cut]), None);
         }
     }
     for version in 0..=3i16 {
@@ -258,7 +272,7 @@ fn advertised_only_versions_are_rejected_in_their_own_format() {
         let reply =
             [&41i32.to_be_bytes()[..], throttle, topic, &[0; 4], &rest, b"\0\0\0\x07", &rest]
                 .concat();
-        assert_eq!(rejection(1, version, &body).unwrap(), reply, "{version}");
+        assert_eq!(version_rejection_response(1, version, &body).unwrap(), reply, "{version}");
     }
     for version in 0..=1i16 {
         let validate_only: &[u8] = if version >= 1 { &[0] } else { &[] };
@@ -269,18 +283,20 @@ fn advertised_only_versions_are_rejected_in_their_own_format() {
                 .concat();
         let why: &[u8] = if version >= 1 { &[0xff; 2] } else { &[] };
         let reply = [&41i32.to_be_bytes()[..], b"\0\0\0\x01\0\x02ab", &code, why].concat();
-        assert_eq!(rejection(19, version, &body).unwrap(), reply, "{version}");
+        assert_eq!(version_rejection_response(19, version, &body).unwrap(), reply, "{version}");
     }
     // Versions that are not advertised get no response.
-    assert_eq!(rejection(0, 10, b""), None);
-    assert_eq!(rejection(3, 12, b""), None);
-    assert_eq!(rejection(56, 1, b""), None);
+    assert_eq!(version_rejection_response(0, 10, b""), None);
+    assert_eq!(version_rejection_response(3, 12, b""), None);
+    assert_eq!(version_rejection_response(56, 1, b""), None);
 }
 
 /// librdkafka 2.16 sends this Metadata request for all topics. It encodes the null array in four
 /// bytes instead of one.
 #[test]
 fn trailing_bytes_after_request_are_ignored() {
-    let request = request(raw(3, 9, &[0, 0, 0, 0, 0, 1, 0, 0, 0]), &LIMITS).unwrap();
+    let request =
+        parse_request(raw_request_frame(3, 9, &[0, 0, 0, 0, 0, 1, 0, 0, 0]), &TEST_SIZE_LIMITS)
+            .unwrap();
     assert!(matches!(request.body, RequestKind::Metadata(sent) if sent.topics.is_none()));
 }

@@ -1,6 +1,6 @@
 //! Responses to requests with an unsupported version. An ApiVersions request that is too new gets
 //! the supported versions in the version 0 format. Versions that are advertised but not served (see
-//! `api`) are rejected in their own format, with `UNSUPPORTED_VERSION` for each requested topic or
+//! `api`) are rejected in their own format, with `UNSUPPORTED_VERSION_CODE` for each requested topic or
 //! partition. The response is built from the request and response schemas. Any other version gets
 //! no response, and the connection is closed.
 //!
@@ -12,17 +12,17 @@ use host::Chunks;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 
-use super::reader::{self, ParseError, Reader};
-use super::{UnsupportedRequest, response, write_response_header};
-use crate::api::schema::Kind;
+use super::reader::{self, ParseError, WireReader};
+use super::{UnsupportedVersionRequest, encode_response, write_response_header};
+use crate::api::schema::WireType;
 use crate::api::{self, APIS};
 
 /// Kafka's error code for an unsupported API version.
-const UNSUPPORTED_VERSION: i16 = 35;
+const UNSUPPORTED_VERSION_CODE: i16 = 35;
 
 /// Builds the ApiVersions response that lists the advertised versions.
-pub(crate) fn api_versions(error: i16) -> ApiVersionsResponse {
-    let advertised = APIS.iter().filter_map(|api| Some((api.key, api.advertised?)));
+pub(crate) fn api_versions_response(error: i16) -> ApiVersionsResponse {
+    let advertised = APIS.iter().filter_map(|api| Some((api.key, api.advertised_versions?)));
     let keys = advertised.map(|(key, (min, max))| {
         ApiVersion::default().with_api_key(key as i16).with_min_version(min).with_max_version(max)
     });
@@ -31,30 +31,37 @@ pub(crate) fn api_versions(error: i16) -> ApiVersionsResponse {
 
 /// Returns the error response to a request with an unsupported version, or `None` if it cannot be
 /// encoded or the request expects no response.
-pub(crate) fn unsupported_version_response(request: &UnsupportedRequest) -> Option<Chunks> {
-    if request.api == ApiKey::ApiVersions {
-        return response(0, request.correlation, &api_versions(UNSUPPORTED_VERSION)).ok();
+pub(crate) fn unsupported_version_response(request: &UnsupportedVersionRequest) -> Option<Chunks> {
+    if request.api_key == ApiKey::ApiVersions {
+        return encode_response(
+            0,
+            request.correlation_id,
+            &api_versions_response(UNSUPPORTED_VERSION_CODE),
+        )
+        .ok();
     }
-    let api = api::find(request.api as i16)?;
-    let (first, last) = api.advertised?;
+    let api = api::find_api(request.api_key as i16)?;
+    let (first, last) = api.advertised_versions?;
     if !(first..=last).contains(&request.version) {
         return None;
     }
     // None of these versions is flexible.
-    let mut body = Reader::new(request.rest.parts());
-    body.text().ok()?;
-    reader::validate(body.clone(), api.request, request.version).ok()?;
+    let mut body = WireReader::new(request.unparsed_bytes.parts());
+    body.read_nullable_string().ok()?;
+    reader::validate_message(body.clone(), api.request_schema, request.version).ok()?;
     body.set_version(request.version, false);
     // The first field is `acks`, and acks=0 expects no response.
-    if request.api == ApiKey::Produce && body.clone().i16().ok()? == 0 {
+    if request.api_key == ApiKey::Produce && body.clone().read_i16().ok()? == 0 {
         return None;
     }
-    let entries = read_entries(&mut body, api.request.body.kinds(request.version)).ok()?;
-    let mut out = BytesMut::with_capacity(64 + 2 * body.left());
-    write_response_header(&mut out, false, request.correlation);
+    let entries =
+        read_echoed_entries(&mut body, api.request_schema.body.field_types(request.version))
+            .ok()?;
+    let mut out = BytesMut::with_capacity(64 + 2 * body.remaining_bytes());
+    write_response_header(&mut out, false, request.correlation_id);
     write_error_fields(
         &mut out,
-        api.response.body.kinds(request.version),
+        api.response_schema.body.field_types(request.version),
         request.version,
         &entries,
     );
@@ -63,32 +70,33 @@ pub(crate) fn unsupported_version_response(request: &UnsupportedRequest) -> Opti
 
 /// A topic or partition in a request: its encoded first field, which the response echoes, and its
 /// nested entries.
-struct RequestEntry(Vec<u8>, Vec<RequestEntry>);
+struct EchoedRequestEntry(Vec<u8>, Vec<EchoedRequestEntry>);
 
 /// Reads the entries of the first array of structs among `fields`.
-fn read_entries(
-    body: &mut Reader<'_>,
-    fields: impl Iterator<Item = &'static Kind>,
-) -> Result<Vec<RequestEntry>, ParseError> {
+fn read_echoed_entries(
+    body: &mut WireReader<'_>,
+    fields: impl Iterator<Item = &'static WireType>,
+) -> Result<Vec<EchoedRequestEntry>, ParseError> {
     let mut found = None;
     for kind in fields {
-        let Kind::List(Kind::Group(group), _) = kind else {
+        let WireType::Array(WireType::Struct(group), _) = kind else {
             body.validate_field(kind)?;
             continue;
         };
-        let read_entry = |body: &mut Reader<'_>| {
-            let mut fields = group.kinds(body.version());
+        let read_entry = |body: &mut WireReader<'_>| {
+            let mut fields = group.field_types(body.version());
             let name = match fields.next() {
-                Some(Kind::Text(_)) => {
-                    let name = body.text()?.unwrap_or_default();
+                Some(WireType::Text(_)) => {
+                    let name = body.read_nullable_string()?.unwrap_or_default();
                     [&(name.len() as i16).to_be_bytes(), name.as_bytes()].concat()
                 }
-                _ => body.array::<4>()?.to_vec(),
+                _ => body.read_byte_array::<4>()?.to_vec(),
             };
-            Ok(RequestEntry(name, read_entries(body, fields)?))
+            Ok(EchoedRequestEntry(name, read_echoed_entries(body, fields)?))
         };
-        let all =
-            (0..body.i32()?).map(|_| read_entry(body)).collect::<Result<Vec<_>, ParseError>>()?;
+        let all = (0..body.read_i32()?)
+            .map(|_| read_entry(body))
+            .collect::<Result<Vec<_>, ParseError>>()?;
         found.get_or_insert(all);
     }
     Ok(found.unwrap_or_default())
@@ -98,20 +106,20 @@ fn read_entries(
 /// elsewhere.
 fn write_error_fields(
     out: &mut BytesMut,
-    fields: impl Iterator<Item = &'static Kind>,
+    fields: impl Iterator<Item = &'static WireType>,
     version: i16,
-    entries: &[RequestEntry],
+    entries: &[EchoedRequestEntry],
 ) {
     for kind in fields {
         match kind {
-            Kind::Fixed(2) => out.put_i16(UNSUPPORTED_VERSION),
-            Kind::Fixed(8) => out.put_i64(-1),
-            Kind::Text(_) => out.put_i16(-1),
-            Kind::List(Kind::Group(group), _) => {
+            WireType::Fixed(2) => out.put_i16(UNSUPPORTED_VERSION_CODE),
+            WireType::Fixed(8) => out.put_i64(-1),
+            WireType::Text(_) => out.put_i16(-1),
+            WireType::Array(WireType::Struct(group), _) => {
                 out.put_i32(entries.len() as i32);
-                for RequestEntry(name, below) in entries {
+                for EchoedRequestEntry(name, below) in entries {
                     out.put_slice(name);
-                    write_error_fields(out, group.kinds(version).skip(1), version, below);
+                    write_error_fields(out, group.field_types(version).skip(1), version, below);
                 }
             }
             // No throttling, no records.

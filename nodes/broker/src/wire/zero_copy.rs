@@ -12,23 +12,23 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::reader::{ParseError, Reader};
-use super::{DecodeResponse, EncodeRequest, encode_error, write_response_header};
+use super::reader::{ParseError, WireReader};
+use super::{DecodeResponse, EncodeRequest, to_encode_error, write_response_header};
 
 /// A Produce request, as sent by a client.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ZeroCopyProduce {
+pub(crate) struct ZeroCopyProduceRequest {
     /// 0, 1, or -1 for all.
     pub(crate) acks: i16,
     /// How long the broker may wait for replicas, in milliseconds.
     pub(crate) timeout_ms: i32,
     /// The records for each topic.
-    pub(crate) topics: Vec<ProducedTopic>,
+    pub(crate) topics: Vec<ProduceTopicBatches>,
 }
 
 /// Records for a topic.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProducedTopic {
+pub(crate) struct ProduceTopicBatches {
     /// The topic name.
     pub(crate) name: StrBytes,
     /// Pairs of partition index and batch.
@@ -37,9 +37,9 @@ pub(crate) struct ProducedTopic {
 
 /// A Fetch response.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct FetchResult {
+pub(crate) struct ZeroCopyFetchResponse {
     /// The top-level error code.
-    pub(crate) error: i16,
+    pub(crate) error_code: i16,
     /// The result for each topic.
     pub(crate) topics: Vec<FetchedTopic>,
 }
@@ -59,39 +59,39 @@ pub(crate) struct FetchedPartition {
     /// The partition index.
     pub(crate) partition: i32,
     /// The error code, or 0 on success.
-    pub(crate) error: i16,
+    pub(crate) error_code: i16,
     /// The high watermark, or -1 if unknown.
-    pub(crate) watermark: i64,
+    pub(crate) high_watermark: i64,
     /// The log start offset, or -1 if unknown.
-    pub(crate) start: i64,
+    pub(crate) log_start_offset: i64,
     /// Set if the follower's log diverges from the leader's: the latest epoch that both may share,
     /// and its end offset.
-    pub(crate) diverging: Option<(i32, i64)>,
+    pub(crate) diverging_epoch: Option<(i32, i64)>,
     /// The current leader's id and epoch, for a client that fetched from another broker.
-    pub(crate) leader: Option<(i32, i32)>,
+    pub(crate) current_leader: Option<(i32, i32)>,
     /// Complete record batches.
     pub(crate) records: Chunks,
 }
 
 /// A Fetch request whose response is decoded without copying the records.
-pub(crate) struct ZeroCopyFetch(pub(crate) FetchRequest);
+pub(crate) struct ZeroCopyFetchRequest(pub(crate) FetchRequest);
 
 /// Builds a rope from finished chunks and a buffer for scalar fields.
-struct Writer {
-    done: Chunks,
+struct WireWriter {
+    finished_chunks: Chunks,
     buffer: BytesMut,
     flexible: bool,
 }
 
-impl Writer {
-    fn share(&mut self, bytes: &Chunks) {
+impl WireWriter {
+    fn append_without_copy(&mut self, bytes: &Chunks) {
         if !bytes.is_empty() {
-            self.done.push(self.buffer.split().freeze());
-            self.done.extend(bytes);
+            self.finished_chunks.push(self.buffer.split().freeze());
+            self.finished_chunks.extend(bytes);
         }
     }
 
-    fn length(&mut self, n: usize) -> io::Result<()> {
+    fn write_length_prefix(&mut self, n: usize) -> io::Result<()> {
         if self.flexible {
             let mut left = u32::try_from(n).ok().and_then(|n| n.checked_add(1));
             while let Some(rest) = left {
@@ -100,15 +100,15 @@ impl Writer {
                 left = more.then_some(rest >> 7);
             }
         } else {
-            self.buffer.put_i32(i32::try_from(n).map_err(encode_error)?);
+            self.buffer.put_i32(i32::try_from(n).map_err(to_encode_error)?);
         }
         Ok(())
     }
 
-    fn text(&mut self, text: &str) -> io::Result<()> {
-        let length = i16::try_from(text.len()).map_err(encode_error)?;
+    fn write_string(&mut self, text: &str) -> io::Result<()> {
+        let length = i16::try_from(text.len()).map_err(to_encode_error)?;
         if self.flexible {
-            self.length(text.len())?;
+            self.write_length_prefix(text.len())?;
         } else {
             self.buffer.put_i16(length);
         }
@@ -124,17 +124,18 @@ impl Writer {
     }
 
     fn finish(mut self) -> Chunks {
-        self.done.push(self.buffer.freeze());
-        self.done
+        self.finished_chunks.push(self.buffer.freeze());
+        self.finished_chunks
     }
 }
 
-impl EncodeRequest for ZeroCopyProduce {
-    const KEY: i16 = ApiKey::Produce as i16;
+impl EncodeRequest for ZeroCopyProduceRequest {
+    const API_KEY: i16 = ApiKey::Produce as i16;
     type Response = ProduceResponse;
 
     fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()> {
-        let mut rope = Writer { done: Chunks::new(), buffer: head, flexible: version >= 9 };
+        let mut rope =
+            WireWriter { finished_chunks: Chunks::new(), buffer: head, flexible: version >= 9 };
         // Null transactional id.
         if rope.flexible {
             rope.buffer.put_u8(0);
@@ -143,14 +144,14 @@ impl EncodeRequest for ZeroCopyProduce {
         }
         rope.buffer.put_i16(self.acks);
         rope.buffer.put_i32(self.timeout_ms);
-        rope.length(self.topics.len())?;
+        rope.write_length_prefix(self.topics.len())?;
         for topic in &self.topics {
-            rope.text(&topic.name)?;
-            rope.length(topic.partitions.len())?;
+            rope.write_string(&topic.name)?;
+            rope.write_length_prefix(topic.partitions.len())?;
             for (partition, batch) in &topic.partitions {
                 rope.buffer.put_i32(*partition);
-                rope.length(batch.len())?;
-                rope.share(&batch.clone().into());
+                rope.write_length_prefix(batch.len())?;
+                rope.append_without_copy(&batch.clone().into());
                 rope.write_empty_tags();
             }
             rope.write_empty_tags();
@@ -161,24 +162,24 @@ impl EncodeRequest for ZeroCopyProduce {
     }
 }
 
-impl FetchResult {
+impl ZeroCopyFetchResponse {
     /// Encodes the response as a frame. `version` must be 4 to 12.
-    pub(crate) fn response(&self, version: i16, correlation: i32) -> io::Result<Chunks> {
+    pub(crate) fn encode_frame(&self, version: i16, correlation: i32) -> io::Result<Chunks> {
         let flexible = version >= 12;
-        let capacity = 64 + self.topics.iter().map(FetchedTopic::max_overhead).sum::<usize>();
+        let capacity = 64 + self.topics.iter().map(FetchedTopic::max_overhead_bytes).sum::<usize>();
         let buffer = BytesMut::with_capacity(capacity);
-        let mut rope = Writer { done: Chunks::new(), buffer, flexible };
+        let mut rope = WireWriter { finished_chunks: Chunks::new(), buffer, flexible };
         write_response_header(&mut rope.buffer, flexible, correlation);
         rope.buffer.put_i32(0);
         if version >= 7 {
-            rope.buffer.put_i16(self.error);
+            rope.buffer.put_i16(self.error_code);
             // No fetch session.
             rope.buffer.put_i32(0);
         }
-        rope.length(self.topics.len())?;
+        rope.write_length_prefix(self.topics.len())?;
         for topic in &self.topics {
-            rope.text(&topic.name)?;
-            rope.length(topic.partitions.len())?;
+            rope.write_string(&topic.name)?;
+            rope.write_length_prefix(topic.partitions.len())?;
             for partition in &topic.partitions {
                 partition.write(version, &mut rope)?;
             }
@@ -196,46 +197,48 @@ impl FetchResult {
 
 impl FetchedTopic {
     /// An upper bound on the encoded size, excluding records.
-    fn max_overhead(&self) -> usize {
+    fn max_overhead_bytes(&self) -> usize {
         16 + self.name.len() + 96 * self.partitions.len()
     }
 }
 
 impl FetchedPartition {
-    fn write(&self, version: i16, rope: &mut Writer) -> io::Result<()> {
+    fn write(&self, version: i16, rope: &mut WireWriter) -> io::Result<()> {
         let out = &mut rope.buffer;
         out.put_i32(self.partition);
-        out.put_i16(self.error);
-        out.put_i64(self.watermark);
+        out.put_i16(self.error_code);
+        out.put_i64(self.high_watermark);
         // Without transactions, the last stable offset equals the high watermark.
-        out.put_i64(self.watermark);
+        out.put_i64(self.high_watermark);
         if version >= 5 {
-            out.put_i64(self.start);
+            out.put_i64(self.log_start_offset);
         }
         // No aborted transactions and no preferred read replica.
-        rope.length(0)?;
+        rope.write_length_prefix(0)?;
         if version >= 11 {
             rope.buffer.put_i32(-1);
         }
-        let length = usize::try_from(self.records.len()).map_err(encode_error)?;
-        rope.length(length)?;
-        rope.share(&self.records);
+        let length = usize::try_from(self.records.len()).map_err(to_encode_error)?;
+        rope.write_length_prefix(length)?;
+        rope.append_without_copy(&self.records);
         if rope.flexible {
-            self.tags(&mut rope.buffer);
+            self.write_tagged_fields(&mut rope.buffer);
         }
         Ok(())
     }
 
-    fn tags(&self, out: &mut BytesMut) {
-        out.put_u8(u8::from(self.diverging.is_some()) + u8::from(self.leader.is_some()));
+    fn write_tagged_fields(&self, out: &mut BytesMut) {
+        out.put_u8(
+            u8::from(self.diverging_epoch.is_some()) + u8::from(self.current_leader.is_some()),
+        );
         // Each tagged field is a struct: its fields, then an empty set of tagged fields.
-        if let Some((epoch, end)) = self.diverging {
+        if let Some((epoch, end)) = self.diverging_epoch {
             out.put_slice(&[0, 13]);
             out.put_i32(epoch);
             out.put_i64(end);
             out.put_u8(0);
         }
-        if let Some((leader, epoch)) = self.leader {
+        if let Some((leader, epoch)) = self.current_leader {
             out.put_slice(&[1, 9]);
             out.put_i32(leader);
             out.put_i32(epoch);
@@ -244,115 +247,125 @@ impl FetchedPartition {
     }
 }
 
-impl EncodeRequest for ZeroCopyFetch {
-    const KEY: i16 = ApiKey::Fetch as i16;
-    type Response = FetchResult;
+impl EncodeRequest for ZeroCopyFetchRequest {
+    const API_KEY: i16 = ApiKey::Fetch as i16;
+    type Response = ZeroCopyFetchResponse;
 
     fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()> {
         self.0.write(version, out, head)
     }
 }
 
-impl DecodeResponse for FetchResult {
-    fn read(frame: &Chunks, mut body: Reader<'_>, version: i16) -> Result<FetchResult, ParseError> {
+impl DecodeResponse for ZeroCopyFetchResponse {
+    fn read(
+        frame: &Chunks,
+        mut body: WireReader<'_>,
+        version: i16,
+    ) -> Result<ZeroCopyFetchResponse, ParseError> {
         body.set_version(version, version >= 12);
         body.skip(4)?;
-        let mut error = 0;
+        let mut error_code = 0;
         if version >= 7 {
-            error = body.i16()?;
+            error_code = body.read_i16()?;
             body.skip(4)?;
         }
-        let topics = list(&mut body, |body| {
-            let name = text(body)?.unwrap_or_default();
-            let partitions = list(body, |body| FetchedPartition::read(frame, body, version))?;
-            body.tags(|_, _| Ok(false))?;
+        let topics = read_array(&mut body, |body| {
+            let name = read_nullable_string(body)?.unwrap_or_default();
+            let partitions = read_array(body, |body| FetchedPartition::read(frame, body, version))?;
+            body.read_tagged_fields(|_, _| Ok(false))?;
             Ok(FetchedTopic { name, partitions })
         })?;
-        Ok(FetchResult { error, topics })
+        Ok(ZeroCopyFetchResponse { error_code, topics })
     }
 }
 
 /// Decodes a Produce request without copying its records.
 pub(super) fn decode_produce(
     frame: &Chunks,
-    mut body: Reader<'_>,
+    mut body: WireReader<'_>,
     version: i16,
 ) -> Result<ProduceRequest, ParseError> {
     body.set_version(version, version >= 9);
     let request = ProduceRequest::default()
-        .with_transactional_id(text(&mut body)?.map(TransactionalId))
-        .with_acks(body.i16()?)
-        .with_timeout_ms(body.i32()?);
-    let topics = list(&mut body, |body| {
-        let name = TopicName(text(body)?.unwrap_or_default());
-        let partitions = list(body, |body| {
-            let partition = PartitionProduceData::default().with_index(body.i32()?);
-            let records = blob(frame, body)?.map(|records| records.to_bytes());
-            body.tags(|_, _| Ok(false))?;
+        .with_transactional_id(read_nullable_string(&mut body)?.map(TransactionalId))
+        .with_acks(body.read_i16()?)
+        .with_timeout_ms(body.read_i32()?);
+    let topics = read_array(&mut body, |body| {
+        let name = TopicName(read_nullable_string(body)?.unwrap_or_default());
+        let partitions = read_array(body, |body| {
+            let partition = PartitionProduceData::default().with_index(body.read_i32()?);
+            let records = read_nullable_bytes(frame, body)?.map(|records| records.to_bytes());
+            body.read_tagged_fields(|_, _| Ok(false))?;
             Ok(partition.with_records(records))
         })?;
-        body.tags(|_, _| Ok(false))?;
+        body.read_tagged_fields(|_, _| Ok(false))?;
         Ok(TopicProduceData::default().with_name(name).with_partition_data(partitions))
     })?;
     Ok(request.with_topic_data(topics))
 }
 
 /// Reads a nullable string.
-fn text(body: &mut Reader<'_>) -> Result<Option<StrBytes>, ParseError> {
-    Ok(body.text()?.map(|text| StrBytes::from_string(text.into_owned())))
+fn read_nullable_string(body: &mut WireReader<'_>) -> Result<Option<StrBytes>, ParseError> {
+    Ok(body.read_nullable_string()?.map(|text| StrBytes::from_string(text.into_owned())))
 }
 
 /// Reads a nullable byte array as a slice of `frame`.
-fn blob(frame: &Chunks, body: &mut Reader<'_>) -> Result<Option<Chunks>, ParseError> {
-    let Some(length) = body.length(true)? else { return Ok(None) };
-    let taken = frame.slice(frame.len() - body.left() as u64, length as u64);
+fn read_nullable_bytes(
+    frame: &Chunks,
+    body: &mut WireReader<'_>,
+) -> Result<Option<Chunks>, ParseError> {
+    let Some(length) = body.read_length_prefix(true)? else { return Ok(None) };
+    let taken = frame.slice(frame.len() - body.remaining_bytes() as u64, length as u64);
     body.skip(length)?;
     Ok(Some(taken))
 }
 
 /// Reads an array. A null array is treated as empty.
-fn list<'a, T>(
-    body: &mut Reader<'a>,
-    mut read_element: impl FnMut(&mut Reader<'a>) -> Result<T, ParseError>,
+fn read_array<'a, T>(
+    body: &mut WireReader<'a>,
+    mut read_element: impl FnMut(&mut WireReader<'a>) -> Result<T, ParseError>,
 ) -> Result<Vec<T>, ParseError> {
-    let count = body.length(true)?.unwrap_or(0);
+    let count = body.read_length_prefix(true)?.unwrap_or(0);
     (0..count).map(|_| read_element(body)).collect()
 }
 
 impl FetchedPartition {
     fn read(
         frame: &Chunks,
-        body: &mut Reader<'_>,
+        body: &mut WireReader<'_>,
         version: i16,
     ) -> Result<FetchedPartition, ParseError> {
-        let mut out = FetchedPartition { start: -1, ..FetchedPartition::default() };
-        (out.partition, out.error, out.watermark) = (body.i32()?, body.i16()?, body.i64()?);
+        let mut out = FetchedPartition { log_start_offset: -1, ..FetchedPartition::default() };
+        (out.partition, out.error_code, out.high_watermark) =
+            (body.read_i32()?, body.read_i16()?, body.read_i64()?);
         body.skip(8)?;
         if version >= 5 {
-            out.start = body.i64()?;
+            out.log_start_offset = body.read_i64()?;
         }
         // Aborted transactions.
-        list(body, |body| body.skip(16).and_then(|()| body.tags(|_, _| Ok(false))))?;
+        read_array(body, |body| {
+            body.skip(16).and_then(|()| body.read_tagged_fields(|_, _| Ok(false)))
+        })?;
         if version >= 11 {
             body.skip(4)?;
         }
-        out.records = blob(frame, body)?.unwrap_or_default();
-        body.tags(|body, tag| {
+        out.records = read_nullable_bytes(frame, body)?.unwrap_or_default();
+        body.read_tagged_fields(|body, tag| {
             match tag {
                 0 => {
-                    let epoch = body.i32()?;
-                    let end = body.i64()?;
+                    let epoch = body.read_i32()?;
+                    let end = body.read_i64()?;
                     // A negative end offset means that the logs do not diverge.
-                    out.diverging = (end >= 0).then_some((epoch, end));
+                    out.diverging_epoch = (end >= 0).then_some((epoch, end));
                 }
                 1 => {
-                    let leader = body.i32()?;
-                    let epoch = body.i32()?;
-                    out.leader = (leader >= 0).then_some((leader, epoch));
+                    let leader = body.read_i32()?;
+                    let epoch = body.read_i32()?;
+                    out.current_leader = (leader >= 0).then_some((leader, epoch));
                 }
                 _ => return Ok(false),
             }
-            body.tags(|_, _| Ok(false)).map(|()| true)
+            body.read_tagged_fields(|_, _| Ok(false)).map(|()| true)
         })?;
         Ok(out)
     }

@@ -13,35 +13,35 @@ use std::io;
 
 use host::{Mono, Task};
 
-use super::{Driver, Input};
+use super::{Driver, DriverInput};
 use crate::responder::Responder;
 
 impl Driver {
     /// Starts a graceful shutdown, unless one is in progress.
-    pub(super) fn begin_stop(&mut self, now: Mono) {
+    pub(super) fn begin_shutdown(&mut self, now: Mono) {
         if self.shutdown_deadline.is_some() {
             return;
         }
         self.shutdown_deadline = Some(now + self.config.election_timeout.max);
-        self.transfer_all_groups();
+        self.transfer_all_leaderships();
     }
 
     /// Transfers each group that this node leads to the reachable voter with the highest match
     /// index.
-    fn transfer_all_groups(&mut self) {
+    fn transfer_all_leaderships(&mut self) {
         for idx in 0..self.groups.len() {
             let group = &mut self.groups[idx];
             if !group.is_leader() || group.is_transferring() {
                 continue;
             }
             let reachable = self.peers.iter().filter(|p| p.link.is_up());
-            let voters = reachable.filter(|p| group.membership.votes(p.id));
-            let matched = |id: u64| group.raw.raft.prs().get(id).map_or(0, |p| p.matched);
+            let voters = reachable.filter(|p| group.membership.is_voter(p.id));
+            let matched = |id: u64| group.raw_node.raft.prs().get(id).map_or(0, |p| p.matched);
             // Ties go to the first peer, as elsewhere.
             let best = voters.map(|p| p.id).rev().max_by_key(|id| matched(*id));
             if let Some(to) = best {
                 group.transfer_leadership(&self.host, to, Responder::new(|_| {}));
-                self.mark_dirty(idx);
+                self.mark_group_dirty(idx);
             }
         }
     }
@@ -49,54 +49,54 @@ impl Driver {
     /// Returns whether a graceful shutdown has finished draining or has reached its deadline.
     pub(super) fn is_drained(&self) -> bool {
         let Some(deadline) = self.shutdown_deadline else { return false };
-        let is_busy = |g: &super::Group| g.is_transferring() || g.has_waiters();
+        let is_busy = |g: &super::RaftGroup| g.is_transferring() || g.has_commit_waiters();
         self.now >= deadline || !self.groups.iter().any(is_busy)
     }
 
     /// Stops all tasks of the loop. The WAL is made durable before callers are notified.
     pub(super) async fn shut_down(mut self, mut outcome: io::Result<()>) {
         for idx in 0..self.groups.len() {
-            self.write_commit(idx);
+            self.write_commit_index(idx);
         }
-        self.wal.push_all(&mut self.layout.jobs);
-        self.wal.close();
-        if let Some(writer) = self.writer.take() {
+        self.wal_mailbox.push_all(&mut self.wal_layout.pending_jobs);
+        self.wal_mailbox.close();
+        if let Some(writer) = self.wal_writer_task.take() {
             writer.join().await;
         }
         if outcome.is_ok() {
             outcome = self.finish_applying().await;
         }
-        self.apply.abandon();
-        self.snapshot_jobs.abandon();
-        self.accept.close_all();
-        self.tasks.drain(..).chain(self.applier.take()).for_each(Task::cancel);
-        self.inbox.abandon();
+        self.apply_mailbox.close_and_clear();
+        self.snapshot_jobs.close_and_clear();
+        self.acceptor.close_all();
+        self.background_tasks.drain(..).chain(self.apply_task.take()).for_each(Task::cancel);
+        self.inbox.close_and_clear();
         let shared = self.shared.clone();
         // Dropping the responders fails pending proposals and reads with `Stopped`.
         drop(self);
-        shared.finish(outcome);
+        shared.publish_exit_result(outcome);
     }
 
     /// Applies all entries known to be committed, including those that the final WAL writes made
     /// durable. Other inputs in the inbox are ignored.
     async fn finish_applying(&mut self) -> io::Result<()> {
-        for input in self.inbox.take_now() {
+        for input in self.inbox.try_recv_all() {
             match input {
-                Input::Persisted(seq) => self.persisted(seq),
-                Input::Written(seq) => self.written(seq),
-                Input::Failed(error) => return Err(error),
+                DriverInput::WalPersisted(seq) => self.on_wal_persisted(seq),
+                DriverInput::WalWritten(seq) => self.on_wal_written(seq),
+                DriverInput::FatalError(error) => return Err(error),
                 _ => {}
             }
         }
         self.process_groups();
-        self.apply.close();
-        if let Some(applier) = self.applier.take() {
+        self.apply_mailbox.close();
+        if let Some(applier) = self.apply_task.take() {
             applier.join().await;
         }
-        for input in self.inbox.take_now() {
+        for input in self.inbox.try_recv_all() {
             match input {
-                Input::Applied { group, index } => self.on_applied(group, index),
-                Input::Failed(error) => return Err(error),
+                DriverInput::Applied { group, index } => self.on_applied(group, index),
+                DriverInput::FatalError(error) => return Err(error),
                 _ => {}
             }
         }

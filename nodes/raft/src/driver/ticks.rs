@@ -12,7 +12,7 @@ use host::Mono;
 use super::Driver;
 use crate::config::MissedTicks;
 use crate::event::RaftEvent;
-use crate::group::Group;
+use crate::group::RaftGroup;
 
 /// With `missed_ticks = "drop"`, the maximum number of ticks that the loop sleeps.
 const MAX_SLEEP_TICKS: u64 = 10;
@@ -21,33 +21,33 @@ const MAX_SLEEP_TICKS: u64 = 10;
 pub(super) const MAX_CATCH_UP_TIMEOUTS: u64 = 20;
 
 /// The tick counter. Tick 0 is at a random offset before boot.
-pub(crate) struct Ticks {
+pub(crate) struct TickClock {
     pub(crate) origin: Mono,
     pub(crate) tick_ns: u64,
-    pub(crate) elapsed: u64,
+    pub(crate) elapsed_ticks: u64,
     /// The loop's scheduled wake-up time.
     pub(crate) wake_at: Mono,
 }
 
-impl Ticks {
+impl TickClock {
     fn tick_at(&self, time: Mono) -> u64 {
-        (time.0.saturating_sub(self.origin.0) / self.tick_ns).max(self.elapsed)
+        (time.0.saturating_sub(self.origin.0) / self.tick_ns).max(self.elapsed_ticks)
     }
 
-    fn time_of(&self, ticks: u64) -> Mono {
+    fn time_of_tick(&self, ticks: u64) -> Mono {
         Mono(self.origin.0.saturating_add(ticks.saturating_mul(self.tick_ns)))
     }
 }
 
 impl Driver {
     /// Delivers the ticks that are due.
-    pub(super) fn catch_up(&mut self, now: Mono) {
-        let due = self.ticks.tick_at(now) - self.ticks.elapsed;
+    pub(super) fn deliver_due_ticks(&mut self, now: Mono) {
+        let due = self.ticks.tick_at(now) - self.ticks.elapsed_ticks;
         let wake_at = self.ticks.wake_at;
-        let on_time = self.ticks.tick_at(wake_at.min(now)) - self.ticks.elapsed;
+        let on_time = self.ticks.tick_at(wake_at.min(now)) - self.ticks.elapsed_ticks;
         let missed = due - on_time;
         let late = now.since(wake_at);
-        if late > self.config.heartbeat() {
+        if late > self.config.heartbeat_interval() {
             let late_ns = host::unit::nanos(late);
             let group = self.groups.first().map_or(0, |g| g.id);
             self.host.emit(RaftEvent::ThreadLate { group, late_ns, ticks: missed });
@@ -56,11 +56,11 @@ impl Driver {
             MissedTicks::Drop => on_time + missed.min(1),
             MissedTicks::Deliver => due,
         };
-        self.ticks.elapsed += due;
-        for _ in 0..deliver.min(self.config.election_ticks().1 * MAX_CATCH_UP_TIMEOUTS) {
+        self.ticks.elapsed_ticks += due;
+        for _ in 0..deliver.min(self.config.election_tick_range().1 * MAX_CATCH_UP_TIMEOUTS) {
             for at in 0..self.groups.len() {
                 if self.groups[at].tick(&self.host, now) {
-                    self.mark_dirty(at);
+                    self.mark_group_dirty(at);
                 }
             }
         }
@@ -69,8 +69,8 @@ impl Driver {
 
     /// Sets the time at which the loop wakes if no input arrives.
     pub(super) fn schedule_wakeup(&mut self) {
-        let wait = self.groups.iter().filter(|g| !g.is_paused());
-        let wait = wait.map(Group::ticks_until_timeout).min();
+        let wait = self.groups.iter().filter(|g| !g.is_ticking_paused());
+        let wait = wait.map(RaftGroup::ticks_until_timeout).min();
         // A ticker that drops missed ticks detects a stall by waking late, so it must wake often.
         // Ticks due before the scheduled wake-up are not counted as missed.
         let wait = match self.config.missed_ticks {
@@ -78,6 +78,6 @@ impl Driver {
             MissedTicks::Deliver => wait,
         };
         self.ticks.wake_at =
-            wait.map_or(Mono::NEVER, |w| self.ticks.time_of(self.ticks.elapsed + w));
+            wait.map_or(Mono::NEVER, |w| self.ticks.time_of_tick(self.ticks.elapsed_ticks + w));
     }
 }

@@ -19,52 +19,52 @@
 use raft::RawNode;
 use raft::eraftpb::{Message, MessageType};
 
-use super::{Group, is_vote_request};
-use crate::config::{Config, EmptyVotes};
+use super::{RaftGroup, is_vote_request};
+use crate::config::{Config, EmptyDiskVoting};
 use crate::log::LogStore;
 
 /// Whether a member is abstaining from elections, and until when.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Abstention {
-    No,
+pub(super) enum VoteAbstention {
+    NotAbstaining,
     /// The member started with an empty disk and has had no contact with a leader.
-    Empty,
+    EmptyDisk,
     /// The member abstains until its log reaches this term and commit index.
-    Until {
+    UntilCaughtUp {
         term: u64,
-        commit: u64,
+        commit_index: u64,
     },
 }
 
-impl Abstention {
-    pub(super) fn new(config: &Config, raw: &RawNode<LogStore>) -> Abstention {
+impl VoteAbstention {
+    pub(super) fn new(config: &Config, raw: &RawNode<LogStore>) -> VoteAbstention {
         let empty = raw.raft.raft_log.last_index() == 0;
-        if empty && config.empty_votes == EmptyVotes::CaughtUp {
-            Abstention::Empty
+        if empty && config.empty_votes == EmptyDiskVoting::CaughtUp {
+            VoteAbstention::EmptyDisk
         } else {
-            Abstention::No
+            VoteAbstention::NotAbstaining
         }
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// Returns whether this node is abstaining and has a partial log. Ends the abstention once the
     /// node has caught up.
     pub(super) fn is_catching_up(&mut self) -> bool {
-        if self.abstention == Abstention::No {
+        if self.abstention == VoteAbstention::NotAbstaining {
             return false;
         }
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raw_node.raft.raft_log;
         let caught_up = match self.abstention {
-            Abstention::Until { term, commit } => {
-                log.last_term() >= term && log.last_index() >= commit
+            VoteAbstention::UntilCaughtUp { term, commit_index } => {
+                log.last_term() >= term && log.last_index() >= commit_index
             }
             _ => false,
         };
         if caught_up || self.is_leader() {
-            self.abstention = Abstention::No;
+            self.abstention = VoteAbstention::NotAbstaining;
         }
-        self.abstention != Abstention::No && log.last_index() > 0
+        self.abstention != VoteAbstention::NotAbstaining && log.last_index() > 0
     }
 
     /// Returns whether the message is a vote request that this node must ignore. If it is from a
@@ -72,16 +72,16 @@ impl Group {
     pub(super) fn abstains_from(&mut self, message: &Message) -> bool {
         self.is_catching_up();
         let known_term = match self.abstention {
-            Abstention::No => return false,
-            Abstention::Empty => 0,
-            Abstention::Until { term, .. } => term,
+            VoteAbstention::NotAbstaining => return false,
+            VoteAbstention::EmptyDisk => 0,
+            VoteAbstention::UntilCaughtUp { term, .. } => term,
         };
         // A heartbeat's commit index is capped at the follower's match index, so it cannot be used.
         let has_leader_commit =
             matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot);
         if has_leader_commit && message.term > known_term {
-            let commit = message.commit.max(message.get_snapshot().get_metadata().index);
-            self.abstention = Abstention::Until { term: message.term, commit };
+            let commit_index = message.commit.max(message.get_snapshot().get_metadata().index);
+            self.abstention = VoteAbstention::UntilCaughtUp { term: message.term, commit_index };
         }
         is_vote_request(message) && message.index > 0
     }

@@ -6,34 +6,34 @@
 use host::Host;
 use raft::eraftpb::Entry;
 
-use super::Group;
+use super::RaftGroup;
 use crate::event::RaftEvent;
 
 /// The limit on pending bytes is this value times `max_waiters`.
-const BYTES_PER_WAITER: u64 = 32 << 10;
+const BYTE_BUDGET_PER_WAITER: u64 = 32 << 10;
 /// `WaitersGrew` is emitted again after the number of waiters has grown by this much.
 const WAITERS_REPORT_STEP: usize = 32;
 
 /// A batch of proposals passed to the state machine but not applied yet.
 pub(super) struct ApplyingBatch {
     /// The last index of the batch.
-    pub index: u64,
-    pub count: usize,
+    pub last_index: u64,
+    pub proposal_count: usize,
     pub bytes: u64,
 }
 
 /// Returns the size that a proposal counts against the byte limit.
-pub(super) fn size_of(entry: &Entry) -> u64 {
+pub(super) fn proposal_size(entry: &Entry) -> u64 {
     (entry.context.len() + entry.data.len()) as u64
 }
 
-impl Group {
+impl RaftGroup {
     /// Returns the number of pending proposals and reads.
-    fn pending_requests(&self) -> usize {
+    fn pending_request_count(&self) -> usize {
         let unconfirmed: usize =
             self.unconfirmed_reads.iter().map(|(_, _, replies)| replies.len()).sum();
-        self.waiters.len()
-            + self.applying_count
+        self.commit_waiters.len()
+            + self.applying_proposal_count
             + self.new_reads.len()
             + unconfirmed
             + self.confirmed_reads.len()
@@ -41,44 +41,47 @@ impl Group {
 
     /// Returns how many more requests can be admitted.
     pub(super) fn remaining_capacity(&self) -> usize {
-        (self.config.max_waiters as usize).saturating_sub(self.pending_requests())
+        (self.config.max_waiters as usize).saturating_sub(self.pending_request_count())
     }
 
     /// Returns how many of this iteration's proposals can be admitted, in order. The last one may
     /// exceed the byte limit, so that a large proposal is not rejected forever.
-    pub(super) fn admissible_count(&self) -> usize {
-        let limit = self.config.max_waiters * BYTES_PER_WAITER;
-        let mut bytes = self.waiting_bytes;
+    pub(super) fn admissible_proposal_count(&self) -> usize {
+        let limit = self.config.max_waiters * BYTE_BUDGET_PER_WAITER;
+        let mut bytes = self.pending_proposal_bytes;
         let fits = |(entry, _): &&(Entry, _)| {
             let before = bytes;
-            bytes += size_of(entry);
+            bytes += proposal_size(entry);
             before < limit
         };
-        self.proposals.iter().take(self.remaining_capacity()).take_while(fits).count()
+        self.new_proposals.iter().take(self.remaining_capacity()).take_while(fits).count()
     }
 
     /// Fails every uncommitted proposal with `Stopped` (outcome unknown).
-    pub(crate) fn drop_waiters(&mut self) {
-        self.waiting_bytes -= self.waiters.drain(..).map(|waiter| waiter.bytes).sum::<u64>();
+    pub(crate) fn fail_commit_waiters(&mut self) {
+        self.pending_proposal_bytes -=
+            self.commit_waiters.drain(..).map(|waiter| waiter.size_bytes).sum::<u64>();
     }
 
     /// Stops counting the proposals that the state machine has applied and responded to.
-    pub(super) fn release_applied(&mut self) {
-        while let Some(batch) = self.applying.pop_front_if(|batch| batch.index <= self.applied) {
-            self.applying_count -= batch.count;
-            self.waiting_bytes -= batch.bytes;
+    pub(super) fn release_applied_batches(&mut self) {
+        while let Some(batch) =
+            self.applying_batches.pop_front_if(|batch| batch.last_index <= self.applied_index)
+        {
+            self.applying_proposal_count -= batch.proposal_count;
+            self.pending_proposal_bytes -= batch.bytes;
         }
     }
 
     /// Emits `WaitersGrew` if the number of waiters is well above the last reported maximum.
-    pub(crate) fn report_waiters(&mut self, host: &Host) {
-        let count = self.pending_requests();
+    pub(crate) fn report_waiter_growth(&mut self, host: &Host) {
+        let count = self.pending_request_count();
         assert!(
-            count > 0 || self.waiting_bytes == 0,
+            count > 0 || self.pending_proposal_bytes == 0,
             "`waiting_bytes` is nonzero but no request is pending"
         );
-        if count >= self.reported_waiters + WAITERS_REPORT_STEP {
-            self.reported_waiters = count;
+        if count >= self.reported_waiter_peak + WAITERS_REPORT_STEP {
+            self.reported_waiter_peak = count;
             host.emit(RaftEvent::WaitersGrew { group: self.id, count: count as u64 });
         }
     }

@@ -18,27 +18,28 @@
 use host::Mono;
 use raft::eraftpb::{Message, MessageType};
 
-use super::Group;
+use super::RaftGroup;
 
 /// The most recent time that this node deferred to a candidate.
 #[derive(Clone, Copy)]
-pub(super) struct Deferral {
+pub(super) struct ElectionDeferral {
     /// This node's term when the deferral started. A new term ends the deferral.
     term: u64,
-    until: Mono,
+    expires_at: Mono,
     /// The term and index of the candidate's last entry.
-    log: (u64, u64),
+    candidate_last_entry: (u64, u64),
 }
 
-impl Group {
-    fn deferral_in_force(&self, now: Mono) -> Option<Deferral> {
-        let raft = &self.raw.raft;
-        self.deferral.filter(|d| d.term == raft.term && now < d.until && raft.leader_id == 0)
+impl RaftGroup {
+    fn active_deferral(&self, now: Mono) -> Option<ElectionDeferral> {
+        let raft = &self.raw_node.raft;
+        self.election_deferral
+            .filter(|d| d.term == raft.term && now < d.expires_at && raft.leader_id == 0)
     }
 
     /// Whether the election timer is stopped for another candidate.
-    pub(super) fn is_deferring(&self, now: Mono) -> bool {
-        self.deferral_in_force(now).is_some()
+    pub(super) fn is_deferring_election(&self, now: Mono) -> bool {
+        self.active_deferral(now).is_some()
     }
 
     /// Returns whether the message requests the vote that this node is reserving for a candidate
@@ -46,26 +47,27 @@ impl Group {
     pub(super) fn competes_with_deferral(&self, now: Mono, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgRequestVote
             && self
-                .deferral_in_force(now)
-                .is_some_and(|d| (message.log_term, message.index) < d.log)
+                .active_deferral(now)
+                .is_some_and(|d| (message.log_term, message.index) < d.candidate_last_entry)
     }
 
     /// Starts a deferral if the message calls for one. Called before Raft steps the message.
-    pub(super) fn consider_deferring(&mut self, now: Mono, message: &Message) {
-        let raft = &mut self.raw.raft;
+    pub(super) fn maybe_defer_election(&mut self, now: Mono, message: &Message) {
+        let raft = &mut self.raw_node.raft;
         if message.get_msg_type() != MessageType::MsgRequestVote
-            || self.membership.votes(message.from)
+            || self.membership.is_voter(message.from)
             || raft.leader_id != 0
             // A request of a later term is granted immediately.
             || message.term > raft.term
-            || self.deferral.is_some_and(|d| d.term == raft.term)
+            || self.election_deferral.is_some_and(|d| d.term == raft.term)
         {
             return;
         }
-        let log = (message.log_term, message.index);
-        if log > (raft.raft_log.last_term(), raft.raft_log.last_index()) {
-            let until = now + self.config.election_timeout.max;
-            self.deferral = Some(Deferral { term: raft.term, until, log });
+        let candidate_last_entry = (message.log_term, message.index);
+        if candidate_last_entry > (raft.raft_log.last_term(), raft.raft_log.last_index()) {
+            let expires_at = now + self.config.election_timeout.max;
+            self.election_deferral =
+                Some(ElectionDeferral { term: raft.term, expires_at, candidate_last_entry });
             raft.election_elapsed = 0;
         }
     }

@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use host::{Host, Mono};
 
-use super::Group;
+use super::RaftGroup;
 use crate::event::RaftEvent;
 use crate::responder::Responder;
 
 /// Detects that a leader's disk is stalled behind the commit index.
-pub(super) struct StallDetector {
+pub(super) struct DiskStallDetector {
     timeout: Duration,
     lag: Option<DiskLag>,
 }
@@ -29,49 +29,61 @@ pub(super) struct StallDetector {
 #[derive(Clone, Copy)]
 struct DiskLag {
     /// The last persisted index.
-    persisted: u64,
-    since: Mono,
+    persisted_index: u64,
+    stalled_since: Mono,
     /// The time of the last check.
     last_checked: Mono,
     /// Whether a leadership transfer was started because of this stall.
     transfer_started: bool,
 }
 
-impl StallDetector {
+impl DiskStallDetector {
     /// Creates a detector that reports a stall after `timeout` without progress.
-    pub(super) fn new(timeout: Duration) -> StallDetector {
-        StallDetector { timeout, lag: None }
+    pub(super) fn new(timeout: Duration) -> DiskStallDetector {
+        DiskStallDetector { timeout, lag: None }
     }
 
     /// Returns the lag if the disk has been stuck at index `persisted` for at least the timeout.
     fn check(&mut self, persisted: u64, now: Mono, heartbeat: Duration) -> Option<DiskLag> {
-        let fresh = DiskLag { persisted, since: now, last_checked: now, transfer_started: false };
+        let fresh = DiskLag {
+            persisted_index: persisted,
+            stalled_since: now,
+            last_checked: now,
+            transfer_started: false,
+        };
         let lag = self.lag.get_or_insert(fresh);
         // A running leader checks at least once per heartbeat interval.
         let was_paused = now.since(lag.last_checked) > heartbeat * 2;
-        if lag.persisted != persisted || was_paused {
-            *lag = DiskLag { persisted, since: now, last_checked: now, transfer_started: false };
+        if lag.persisted_index != persisted || was_paused {
+            *lag = DiskLag {
+                persisted_index: persisted,
+                stalled_since: now,
+                last_checked: now,
+                transfer_started: false,
+            };
         }
         lag.last_checked = now;
-        (now.since(lag.since) >= self.timeout).then_some(*lag)
+        (now.since(lag.stalled_since) >= self.timeout).then_some(*lag)
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// Gives up leadership if the disk is stalled and the other nodes can continue without it.
     /// Returns true if there is work to process.
     pub(crate) fn check_disk_stall(&mut self, host: &Host, now: Mono) -> bool {
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raw_node.raft.raft_log;
         let persisted = log.persisted;
         let committed = log.committed;
         if !self.is_leader() || committed <= persisted {
-            self.disk_stall.lag = None;
+            self.disk_stall_detector.lag = None;
             return false;
         }
-        let Some(lag) = self.disk_stall.check(persisted, now, self.config.heartbeat()) else {
+        let Some(lag) =
+            self.disk_stall_detector.check(persisted, now, self.config.heartbeat_interval())
+        else {
             return false;
         };
-        if self.transfer.is_some() {
+        if self.leader_transfer.is_some() {
             return false;
         }
         if lag.transfer_started {
@@ -79,23 +91,26 @@ impl Group {
             return true;
         }
         // Right after a quorum check, no peer is marked active until its next response.
-        let Some(to) = self.best_voter() else { return false };
-        self.disk_stall.lag = Some(DiskLag { transfer_started: true, ..lag });
-        let hangs_ns = host::unit::nanos(now.since(lag.since));
+        let Some(to) = self.best_successor() else { return false };
+        self.disk_stall_detector.lag = Some(DiskLag { transfer_started: true, ..lag });
+        let hangs_ns = host::unit::nanos(now.since(lag.stalled_since));
         host.emit(RaftEvent::DiskHangs { group: self.id, persisted, committed, hangs_ns });
         self.transfer_leadership(host, to, Responder::new(|_| {}));
         // Pending requests cannot be applied on this node while the disk is stalled.
-        self.fail_pending();
+        self.fail_pending_requests();
         true
     }
 
     /// Called after losing leadership. If a disk stall was the cause, fails the reads admitted
     /// during the transfer, which would otherwise wait for the disk.
     pub(super) fn fail_pending_if_disk_stalled(&mut self) {
-        let persisted = self.raw.raft.raft_log.persisted;
-        if self.disk_stall.lag.is_some_and(|lag| lag.transfer_started && lag.persisted == persisted)
+        let persisted = self.raw_node.raft.raft_log.persisted;
+        if self
+            .disk_stall_detector
+            .lag
+            .is_some_and(|lag| lag.transfer_started && lag.persisted_index == persisted)
         {
-            self.fail_pending();
+            self.fail_pending_requests();
         }
     }
 }
@@ -106,11 +121,12 @@ mod tests {
 
     #[test]
     fn stall_is_detected_only_without_progress_while_the_leader_runs() {
-        const HEARTBEAT: Duration = Duration::from_millis(50);
-        let mut detector = StallDetector::new(Duration::from_millis(300));
+        const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+        let mut detector = DiskStallDetector::new(Duration::from_millis(300));
         let mut first_stall = |persisted: u64, from: u64, until: u64| {
-            let is_stalled =
-                |ms: &u64| detector.check(persisted, Mono(ms * 1_000_000), HEARTBEAT).is_some();
+            let is_stalled = |ms: &u64| {
+                detector.check(persisted, Mono(ms * 1_000_000), HEARTBEAT_INTERVAL).is_some()
+            };
             (from..=until).step_by(50).find(is_stalled)
         };
         assert_eq!(first_stall(7, 1_000, 2_000), Some(1_300));

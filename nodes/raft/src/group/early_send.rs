@@ -20,50 +20,52 @@
 use host::{Host, Mono};
 use raft::eraftpb::{Message, MessageType};
 
-use super::Group;
-use crate::config::{HeartbeatAnswer, VoteRequest};
+use super::RaftGroup;
+use crate::config::{HeartbeatResponseTiming, VoteRequestTiming};
 use crate::event::RaftEvent;
 
 /// The state of a vote request that was sent before the candidate's own vote was durable.
 #[derive(Default)]
 pub(super) struct EarlyVoteRequest {
     /// The number of the Ready that carries the candidate's own vote, and the vote's term.
-    vote: Option<(u64, u64)>,
+    pending_self_vote: Option<(u64, u64)>,
     /// Responses that arrived before the candidate's own vote was durable.
-    buffered: Vec<Message>,
+    buffered_responses: Vec<Message>,
 }
 
 impl EarlyVoteRequest {
     pub(super) fn is_pending(&self) -> bool {
-        self.vote.is_some()
+        self.pending_self_vote.is_some()
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// Returns whether the vote requests among the `messages` of Ready `number` are sent before it
     /// is durable. If so, starts buffering their responses.
     pub(crate) fn begin_early_vote_request(&mut self, number: u64, messages: &[Message]) -> bool {
-        if self.config.vote_request == VoteRequest::Durable {
+        if self.config.vote_request == VoteRequestTiming::Durable {
             return false;
         }
         let is_request = |m: &&Message| m.get_msg_type() == MessageType::MsgRequestVote;
         let Some(request) = messages.iter().find(is_request) else { return false };
         // Responses to an earlier request belong to an earlier term, so discard them.
-        self.early_vote_request =
-            EarlyVoteRequest { vote: Some((number, request.term)), buffered: Vec::new() };
+        self.early_vote_request = EarlyVoteRequest {
+            pending_self_vote: Some((number, request.term)),
+            buffered_responses: Vec::new(),
+        };
         true
     }
 
     /// Returns whether heartbeat responses can be sent without waiting for the disk.
     pub(crate) fn sends_heartbeat_responses_early(&self) -> bool {
-        self.config.heartbeat_answer == HeartbeatAnswer::AtOnce
-            && self.durable_term == self.raw.store().hard_state().term
+        self.config.heartbeat_answer == HeartbeatResponseTiming::AtOnce
+            && self.durable_term == self.raw_node.store().hard_state().term
     }
 
     /// Called after a write completes. Records the term as durable if no other write is pending.
     pub(crate) fn update_durable_term(&mut self) {
-        if self.pending_writes == 0 {
-            self.durable_term = self.raw.store().hard_state().term;
+        if self.pending_wal_batches == 0 {
+            self.durable_term = self.raw_node.store().hard_state().term;
         }
     }
 
@@ -71,9 +73,12 @@ impl Group {
     /// buffered.
     pub(super) fn buffer_vote_response(&mut self, message: &Message) -> bool {
         let is_response = message.get_msg_type() == MessageType::MsgRequestVoteResponse
-            && self.early_vote_request.vote.is_some_and(|(_, term)| term == message.term);
+            && self
+                .early_vote_request
+                .pending_self_vote
+                .is_some_and(|(_, term)| term == message.term);
         if is_response {
-            self.early_vote_request.buffered.push(message.clone());
+            self.early_vote_request.buffered_responses.push(message.clone());
         }
         is_response
     }
@@ -81,15 +86,16 @@ impl Group {
     /// Called when Ready `number` is durable. If it carried this node's own vote, processes the
     /// buffered responses.
     pub(crate) fn release_vote_responses(&mut self, host: &Host, now: Mono, number: u64) {
-        let Some((_, term)) = self.early_vote_request.vote.filter(|(ready, _)| *ready == number)
+        let Some((_, term)) =
+            self.early_vote_request.pending_self_vote.filter(|(ready, _)| *ready == number)
         else {
             return;
         };
-        let buffered = std::mem::take(&mut self.early_vote_request).buffered;
-        if self.self_vote_term < term {
-            self.self_vote_term = term;
+        let buffered = std::mem::take(&mut self.early_vote_request).buffered_responses;
+        if self.reported_self_vote_term < term {
+            self.reported_self_vote_term = term;
             let group = self.id;
-            let to = self.raw.raft.id;
+            let to = self.raw_node.raft.id;
             host.emit(RaftEvent::VoteGranted { group, term, to });
         }
         for message in buffered {

@@ -11,9 +11,9 @@ use host::Mono;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{GetEntriesContext, StateRole};
 
-use super::Group;
+use super::RaftGroup;
 
-impl Group {
+impl RaftGroup {
     /// Applies injected bugs to an incoming message. Returns true if the message must be dropped.
     pub(super) fn inject_incoming_bugs(&mut self, message: &mut Message) -> bool {
         use MessageType::{
@@ -24,14 +24,14 @@ impl Group {
             MsgRequestVote | MsgRequestPreVote => self.inject_vote_request_bugs(message),
             MsgRequestVoteResponse => self.inject_vote_response_bugs(message),
             MsgAppend => self.inject_append_bugs(message),
-            MsgHeartbeat if self.plants.heartbeat_commit_unchecked => {
-                message.commit = message.commit.min(self.raw.raft.raft_log.last_index());
+            MsgHeartbeat if self.injected_bugs.heartbeat_commit_unchecked => {
+                message.commit = message.commit.min(self.raw_node.raft.raft_log.last_index());
             }
             MsgAppendResponse => {
-                let current = self.is_leader() && message.term == self.raw.raft.term;
+                let current = self.is_leader() && message.term == self.raw_node.raft.term;
                 // A leader that does not back up and retry never finds a lagging follower's match
                 // index.
-                return self.plants.rejection_ignored && current && message.reject;
+                return self.injected_bugs.rejection_ignored && current && message.reject;
             }
             _ => {}
         }
@@ -40,20 +40,23 @@ impl Group {
 
     fn inject_vote_request_bugs(&mut self, message: &mut Message) {
         let is_real_vote = message.get_msg_type() == MessageType::MsgRequestVote;
-        let raft = &mut self.raw.raft;
-        if is_real_vote && self.plants.candidate_votes_again {
+        let raft = &mut self.raw_node.raft;
+        if is_real_vote && self.injected_bugs.candidate_votes_again {
             // An implementation that sets `votedFor` only when handling requests does not record
             // its own vote.
             if message.term == raft.term && raft.state == StateRole::Candidate {
                 raft.vote = 0;
             }
         }
-        if self.plants.vote_for_stale_log {
+        if self.injected_bugs.vote_for_stale_log {
             // Omits the election restriction of section 5.4.1.
             message.log_term = u64::MAX;
         }
         let leaderless = raft.leader_id == 0 || raft.election_elapsed >= raft.election_timeout();
-        if is_real_vote && self.plants.vote_outlives_term && message.term > raft.term && leaderless
+        if is_real_vote
+            && self.injected_bugs.vote_outlives_term
+            && message.term > raft.term
+            && leaderless
         {
             // Follows "if the term is greater, set it and become follower", but does not clear the
             // vote.
@@ -64,22 +67,22 @@ impl Group {
     }
 
     fn inject_vote_response_bugs(&mut self, message: &mut Message) {
-        let raft = &self.raw.raft;
-        if self.plants.refusal_counts_as_vote && message.term == raft.term {
+        let raft = &self.raw_node.raft;
+        if self.injected_bugs.refusal_counts_as_vote && message.term == raft.term {
             message.reject = false;
         }
         // An implementation that ignores the response's term counts an old vote for the current
         // term.
         let stale = message.term < raft.term && raft.state == StateRole::Candidate;
-        if self.plants.stale_grant_counts && stale && !message.reject {
+        if self.injected_bugs.stale_grant_counts && stale && !message.reject {
             message.term = raft.term;
         }
     }
 
     fn inject_append_bugs(&mut self, message: &mut Message) {
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raw_node.raft.raft_log;
         // Checks that the preceding entry exists, but not that its term matches.
-        if self.plants.append_without_match
+        if self.injected_bugs.append_without_match
             && message.index > log.committed
             && let Ok(term) = log.term(message.index)
             && term > 0
@@ -96,9 +99,9 @@ impl Group {
         term: u64,
         (kind, commit, reject): (MessageType, u64, bool),
     ) {
-        let raft = &mut self.raw.raft;
+        let raft = &mut self.raw_node.raft;
         let from_leader = matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat);
-        if self.plants.commit_goes_back
+        if self.injected_bugs.commit_goes_back
             && from_leader
             && (raft.term, raft.leader_id) == (term, from)
         {
@@ -111,9 +114,9 @@ impl Group {
         if kind != MessageType::MsgAppendResponse || reject || raft.state != StateRole::Leader {
             return;
         }
-        if self.plants.quorum_too_small {
+        if self.injected_bugs.quorum_too_small {
             // n / 2 copies are a majority only if the leader is counted in addition to them.
-            let voters = self.raw.store().conf().voters.clone();
+            let voters = self.raw_node.store().snapshot_conf().voters.clone();
             self.commit_with_quorum(&voters, voters.len() / 2);
         }
     }
@@ -121,7 +124,7 @@ impl Group {
     /// Commits the highest index that `copies` of the `voters` have, if it is from the current
     /// term.
     fn commit_with_quorum(&mut self, voters: &[u64], copies: usize) {
-        let raft = &mut self.raw.raft;
+        let raft = &mut self.raw_node.raft;
         let matched = |id: &u64| raft.prs().get(*id).map_or(0, |p| p.matched);
         let mut match_indices: Vec<u64> = voters.iter().map(matched).collect();
         match_indices.sort_unstable_by(|a, b| b.cmp(a));
@@ -135,12 +138,12 @@ impl Group {
     /// Injected bug `old_entries_restamped`: a new leader rewrites uncommitted entries with its own
     /// term. Other consensus algorithms require this (see the end of section 5.4.2 of the Raft
     /// paper). In Raft it overwrites entries in a leader's log, which must be append-only.
-    pub(super) fn restamp_old_entries(&mut self) {
-        let raft = &mut self.raw.raft;
+    pub(super) fn rewrite_old_entry_terms(&mut self) {
+        let raft = &mut self.raw_node.raft;
         let me = raft.id;
         let term = raft.term;
         let committed = raft.raft_log.committed;
-        if !self.plants.old_entries_restamped {
+        if !self.injected_bugs.old_entries_restamped {
             return;
         }
         let found = raft.raft_log.entries(committed + 1, None, GetEntriesContext::empty(false));
@@ -166,8 +169,8 @@ impl Group {
     /// `sendHeartbeat` stresses.
     pub(crate) fn overstate_heartbeat_commit(&self, message: &mut Message) {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
-        if self.plants.heartbeat_commit_unchecked && is_heartbeat {
-            message.commit = self.raw.raft.raft_log.committed;
+        if self.injected_bugs.heartbeat_commit_unchecked && is_heartbeat {
+            message.commit = self.raw_node.raft.raft_log.committed;
         }
     }
 
@@ -176,7 +179,7 @@ impl Group {
     /// all elections.
     pub(super) fn renew_promise_on_request(&mut self, now: Mono, message: &Message) {
         let is_request = message.get_msg_type() == MessageType::MsgRequestVote;
-        if self.plants.request_renews_promise && is_request && self.promise.is_some() {
+        if self.injected_bugs.request_renews_promise && is_request && self.lease_promise.is_some() {
             self.last_leader_contact = now;
         }
     }
@@ -185,24 +188,25 @@ impl Group {
     /// then never fires again.
     pub(super) fn is_stuck_candidate(&self) -> bool {
         let is_campaigning =
-            matches!(self.raw.raft.state, StateRole::Candidate | StateRole::PreCandidate);
-        self.plants.candidate_waits_for_ever && is_campaigning
+            matches!(self.raw_node.raft.state, StateRole::Candidate | StateRole::PreCandidate);
+        self.injected_bugs.candidate_waits_for_ever && is_campaigning
     }
 
     /// Injected bug `uncommitted_applied`: returns the entries to apply. A leader confuses a
     /// Ready's `entries()` with `committed_entries()` and applies its whole log. Other nodes apply
     /// the committed entries that they have not applied yet.
-    pub(crate) fn entries_including_uncommitted(&mut self, committed: Vec<Entry>) -> Vec<Entry> {
-        let store = self.raw.store();
-        let next = self.last_dispatched.max(store.snapshot_position().index) + 1;
+    pub(crate) fn with_uncommitted_entries(&mut self, committed: Vec<Entry>) -> Vec<Entry> {
+        let store = self.raw_node.store();
+        let next = self.last_dispatched_index.max(store.snapshot_position().index) + 1;
         let entries: Vec<Entry> = match self.is_leader() {
             true => {
-                let slots = (next..=store.last()).filter_map(|index| store.slot(index));
+                let slots =
+                    (next..=store.last_entry_index()).filter_map(|index| store.stored_entry(index));
                 slots.map(|slot| slot.entry.clone()).collect()
             }
             false => committed.into_iter().filter(|e| e.index >= next).collect(),
         };
-        self.last_dispatched = entries.last().map_or(self.last_dispatched, |e| e.index);
+        self.last_dispatched_index = entries.last().map_or(self.last_dispatched_index, |e| e.index);
         entries
     }
 }

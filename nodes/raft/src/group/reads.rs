@@ -11,21 +11,21 @@ use host::{Host, Mono};
 use raft::eraftpb::{Message, MessageType};
 use raft::{CAMPAIGN_TRANSFER, StateRole};
 
-use super::{Group, ReadReply};
+use super::{RaftGroup, ReadResponder};
 use crate::ProposeError;
 use crate::event::RaftEvent;
-use crate::lease::Stamp;
-use crate::plants::Plants;
+use crate::lease::LeaseStamp;
+use crate::plants::InjectedBugs;
 
 /// The maximum number of unconfirmed read index requests in raft-rs.
 const MAX_UNCONFIRMED_READ_REQUESTS: u64 = 256;
 
-impl Group {
+impl RaftGroup {
     /// Fails all unconfirmed reads with `NotLeader`. Pending proposals are kept, because they may
     /// still succeed.
     pub(super) fn redirect_reads(&mut self, leader: u64) {
         let not_leader = || Err(ProposeError::NotLeader { leader });
-        self.last_resolved_read_request = self.last_read_request;
+        self.resolved_read_request_id = self.last_read_request_id;
         let unconfirmed = self.unconfirmed_reads.drain(..).flat_map(|(_, _, replies)| replies);
         for reply in unconfirmed.chain(self.new_reads.drain(..)) {
             reply.respond(not_leader());
@@ -33,7 +33,7 @@ impl Group {
     }
 
     /// Queues a read, or fails it with `Dropped` if the leader is at capacity.
-    pub(crate) fn add_reader(&mut self, now: Mono, reply: ReadReply) {
+    pub(crate) fn enqueue_read(&mut self, now: Mono, reply: ReadResponder) {
         if self.is_leader() && self.remaining_capacity() == 0 {
             return reply.respond(Err(ProposeError::Dropped));
         }
@@ -64,38 +64,40 @@ impl Group {
         }
         // A newly elected leader may seem to need no confirmation, but it may not know yet what its
         // predecessor committed. See TiKV issue 6340.
-        let early = self.plants.read_before_own_term && !self.raw.raft.commit_to_current_term();
-        if !early && !self.raw.raft.commit_to_current_term() {
+        let early =
+            self.injected_bugs.read_before_own_term && !self.raw_node.raft.commit_to_current_term();
+        if !early && !self.raw_node.raft.commit_to_current_term() {
             return;
         }
         let has_lease = self.holds_lease(host, now);
-        if has_lease || early || self.plants.read_without_quorum {
-            let index = self.raw.raft.raft_log.committed;
+        if has_lease || early || self.injected_bugs.read_without_quorum {
+            let index = self.raw_node.raft.raft_log.committed;
             if has_lease && !early {
                 let group = self.id;
-                let term = self.raw.raft.term;
+                let term = self.raw_node.raft.term;
                 let reads = self.new_reads.len() as u64;
                 host.emit(RaftEvent::LeaseRead { group, term, index, reads });
             }
             self.confirmed_reads.extend(self.new_reads.drain(..).map(|r| (index, r)));
-            self.release_reads();
+            self.complete_applied_reads();
             return;
         }
-        if self.last_read_request - self.last_resolved_read_request >= MAX_UNCONFIRMED_READ_REQUESTS
-            && !self.plants.waiters_leaked
+        if self.last_read_request_id - self.resolved_read_request_id
+            >= MAX_UNCONFIRMED_READ_REQUESTS
+            && !self.injected_bugs.waiters_leaked
         {
             return;
         }
-        self.last_read_request += 1;
-        let number = self.last_read_request;
+        self.last_read_request_id += 1;
+        let number = self.last_read_request_id;
         self.unconfirmed_reads.push_back((number, now, std::mem::take(&mut self.new_reads)));
-        self.raw.read_index(number.to_le_bytes().to_vec());
+        self.raw_node.read_index(number.to_le_bytes().to_vec());
     }
 
     /// Fails reads that have waited too long for leadership to be confirmed. They get `Dropped` and
     /// can safely be retried.
     fn expire_reads(&mut self, now: Mono) {
-        if self.plants.waiters_leaked {
+        if self.injected_bugs.waiters_leaked {
             return;
         }
         let timeout = self.config.election_timeout.max;
@@ -114,33 +116,34 @@ impl Group {
     /// be served at `index`.
     pub(crate) fn on_read_index(&mut self, context: &[u8], index: u64) {
         let Ok(number) = context.try_into().map(u64::from_le_bytes) else { return };
-        self.last_resolved_read_request = self.last_resolved_read_request.max(number);
+        self.resolved_read_request_id = self.resolved_read_request_id.max(number);
         while self.unconfirmed_reads.front().is_some_and(|(n, ..)| *n <= number) {
             let (_, _, replies) =
                 self.unconfirmed_reads.pop_front().expect("checked by the loop condition");
-            self.confirmed_reads.extend(replies.into_iter().map(|r: ReadReply| (index, r)));
+            self.confirmed_reads.extend(replies.into_iter().map(|r: ReadResponder| (index, r)));
         }
-        self.release_reads();
+        self.complete_applied_reads();
     }
 
     /// Returns whether any read is waiting for the state machine.
-    pub(crate) fn has_readers(&self) -> bool {
+    pub(crate) fn has_confirmed_reads(&self) -> bool {
         !self.confirmed_reads.is_empty()
     }
 
     /// Fails uncommitted proposals and confirmed reads with `Stopped` (outcome unknown).
-    pub(crate) fn fail_pending(&mut self) {
-        self.drop_waiters();
+    pub(crate) fn fail_pending_requests(&mut self) {
+        self.fail_commit_waiters();
         self.confirmed_reads.clear();
     }
 
     /// Completes the reads whose index has been applied. The apply task responds to proposers
     /// itself.
-    pub(crate) fn release_reads(&mut self) {
-        self.release_applied();
-        let applied = if self.plants.read_before_applied { u64::MAX } else { self.applied };
+    pub(crate) fn complete_applied_reads(&mut self) {
+        self.release_applied_batches();
+        let applied =
+            if self.injected_bugs.read_before_applied { u64::MAX } else { self.applied_index };
         let due = self.confirmed_reads.extract_if(.., |(index, _)| *index <= applied);
-        if self.plants.neutral_reads_in_reverse {
+        if self.injected_bugs.neutral_reads_in_reverse {
             due.collect::<Vec<_>>().into_iter().rev().for_each(|(_, reply)| reply.respond(Ok(())));
             return;
         }
@@ -151,34 +154,34 @@ impl Group {
 
     /// Returns the time on the lease's clock, which keeps running while the host is suspended
     /// unless a bug is injected.
-    fn lease_clock(&self, host: &Host, now: Mono) -> Mono {
-        match self.plants {
-            Plants { lease_on_wall_clock: true, .. } => Mono(host.clock().wall().0),
+    fn lease_clock_now(&self, host: &Host, now: Mono) -> Mono {
+        match self.injected_bugs {
+            InjectedBugs { lease_on_wall_clock: true, .. } => Mono(host.clock().wall().0),
             // `CLOCK_MONOTONIC`, which most libraries use as their monotonic clock on Linux.
-            Plants { lease_on_monotonic_clock: true, .. } => host.clock().awake(),
+            InjectedBugs { lease_on_monotonic_clock: true, .. } => host.clock().awake(),
             _ => now,
         }
     }
 
     fn holds_lease(&mut self, host: &Host, now: Mono) -> bool {
-        let clock = self.lease_clock(host, now);
+        let clock = self.lease_clock_now(host, now);
         let Some(lease) = &mut self.lease else { return false };
         lease.renew_if_sole_voter(clock);
-        let was_acquired = lease.until() > Mono(0);
-        let held = lease.is_valid(clock) || (was_acquired && self.plants.lease_never_ends);
+        let was_acquired = lease.expires_at() > Mono(0);
+        let held = lease.is_valid(clock) || (was_acquired && self.injected_bugs.lease_never_ends);
         self.report_lease(host, now);
         held
     }
 
     /// Emits `LeaseHeld` if the lease was acquired or extended since the last such event.
     fn report_lease(&mut self, host: &Host, now: Mono) {
-        let clock = self.lease_clock(host, now);
+        let clock = self.lease_clock_now(host, now);
         let Some(lease) = &self.lease else { return };
-        let until = lease.until();
-        if until > self.reported_lease_expiry && self.raw.raft.commit_to_current_term() {
+        let until = lease.expires_at();
+        if until > self.reported_lease_expiry && self.raw_node.raft.commit_to_current_term() {
             self.reported_lease_expiry = until;
             let group = self.id;
-            let term = self.raw.raft.term;
+            let term = self.raw_node.raft.term;
             let until_ns = (now + until.since(clock)).0;
             host.emit(RaftEvent::LeaseHeld { group, term, until_ns });
         }
@@ -193,13 +196,13 @@ impl Group {
             && old_role != StateRole::Leader
             && let Some(lease) = &mut self.lease
         {
-            lease.begin();
+            lease.reset_for_new_term();
             self.reported_lease_expiry = Mono(0);
         }
     }
 
     pub(super) fn release_lease(&mut self, host: &Host, term: u64) {
-        let clock = self.lease_clock(host, host.now());
+        let clock = self.lease_clock_now(host, host.now());
         let was_reported = self.reported_lease_expiry > Mono(0);
         if self.lease.as_mut().is_some_and(|lease| lease.release(clock)) && was_reported {
             host.emit(RaftEvent::LeaseEnded { group: self.id, term });
@@ -211,7 +214,8 @@ impl Group {
         if let Some(lease) = &self.lease
             && message.get_msg_type() == MessageType::MsgHeartbeat
         {
-            message.context = lease.stamp(self.lease_clock(host, now)).append_to(&message.context);
+            message.context =
+                lease.heartbeat_stamp(self.lease_clock_now(host, now)).append_to(&message.context);
         }
     }
 
@@ -223,22 +227,22 @@ impl Group {
             // node cannot make that promise.
             MessageType::MsgHeartbeat => {
                 let mut context = message.context.clone();
-                let Some(stamp) = Stamp::take(&mut context) else { return };
-                if !self.promise.is_some_and(|p| p.covers(stamp)) {
+                let Some(stamp) = LeaseStamp::strip_from(&mut context) else { return };
+                if !self.lease_promise.is_some_and(|p| p.is_long_enough_for(stamp)) {
                     message.context = context;
                 }
             }
             MessageType::MsgHeartbeatResponse => {
-                let Some(stamp) = Stamp::take(&mut message.context) else { return };
+                let Some(stamp) = LeaseStamp::strip_from(&mut message.context) else { return };
                 // A node never leads the same term across restarts, so a stamp of this term came
                 // from this boot's clock.
-                if !self.is_leader() || message.term != self.raw.raft.term {
+                if !self.is_leader() || message.term != self.raw_node.raft.term {
                     return;
                 }
-                let clock = self.lease_clock(host, now);
-                let sent = if self.plants.lease_from_ack { clock } else { stamp.sent };
+                let clock = self.lease_clock_now(host, now);
+                let sent = if self.injected_bugs.lease_from_ack { clock } else { stamp.sent_at };
                 if let Some(lease) = &mut self.lease {
-                    lease.record_stamp(message.from, sent, clock);
+                    lease.record_echoed_stamp(message.from, sent, clock);
                     self.report_lease(host, now);
                 }
             }
@@ -251,12 +255,12 @@ impl Group {
     /// terms, which cannot win.
     pub(super) fn promise_forbids_vote(&self, now: Mono, message: &Message) -> bool {
         use MessageType::{MsgRequestPreVote, MsgRequestVote};
-        let Some(promise) = self.promise else { return false };
+        let Some(promise) = self.lease_promise else { return false };
         matches!(message.get_msg_type(), MsgRequestVote | MsgRequestPreVote)
             && !self.is_leader()
-            && message.term >= self.raw.raft.term
+            && message.term >= self.raw_node.raft.term
             && message.context != CAMPAIGN_TRANSFER
-            && (self.has_seen_leader || !self.plants.vote_right_after_boot)
+            && (self.has_seen_leader || !self.injected_bugs.vote_right_after_boot)
             && promise.is_active(self.last_leader_contact, now)
     }
 }

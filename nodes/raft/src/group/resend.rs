@@ -15,7 +15,7 @@ use host::Mono;
 use raft::ProgressState;
 use raft::eraftpb::Message;
 
-use super::Group;
+use super::RaftGroup;
 
 /// Tracks how long each follower has left entries unacknowledged.
 pub(super) struct ResendTracker {
@@ -38,37 +38,37 @@ impl ResendTracker {
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// Returns whether the message resends entries that the follower was sent within the timeout.
     /// raft-rs repeats them on every heartbeat response.
     pub(crate) fn is_premature_resend(&mut self, message: &Message, now: Mono) -> bool {
-        let timeout = self.resend.timeout;
+        let timeout = self.resend_tracker.timeout;
         let Some(first) = message.entries.first().filter(|_| !timeout.is_zero()) else {
             return false;
         };
-        let peer = self.raw.raft.prs().get(message.to);
+        let peer = self.raw_node.raft.prs().get(message.to);
         if peer.is_none_or(|peer| peer.state != ProgressState::Probe) {
-            self.resend.last_resend.remove(&message.to);
+            self.resend_tracker.last_resend.remove(&message.to);
             return false;
         }
-        let previous = self.resend.last_resend.get(&message.to);
+        let previous = self.resend_tracker.last_resend.get(&message.to);
         if previous.is_some_and(|(index, at)| *index == first.index && now.since(*at) < timeout) {
             return true;
         }
-        self.resend.last_resend.insert(message.to, (first.index, now));
+        self.resend_tracker.last_resend.insert(message.to, (first.index, now));
         false
     }
 
     /// Reports followers with overdue acknowledgements as unreachable, so that raft-rs resends
     /// their entries.
     pub(crate) fn resend_overdue(&mut self, now: Mono) {
-        if self.resend.timeout.is_zero() || !self.is_leader() {
+        if self.resend_tracker.timeout.is_zero() || !self.is_leader() {
             return;
         }
-        let me = self.raw.raft.id;
-        let tracker = &mut self.resend;
+        let me = self.raw_node.raft.id;
+        let tracker = &mut self.resend_tracker;
         let mut overdue = Vec::new();
-        for (id, peer) in self.raw.raft.prs().iter().filter(|(id, _)| **id != me) {
+        for (id, peer) in self.raw_node.raft.prs().iter().filter(|(id, _)| **id != me) {
             let has_unacked =
                 peer.state == ProgressState::Replicate && peer.next_idx > peer.matched + 1;
             if !has_unacked {
@@ -83,6 +83,6 @@ impl Group {
                 overdue.push(*id);
             }
         }
-        overdue.into_iter().for_each(|id| self.raw.report_unreachable(id));
+        overdue.into_iter().for_each(|id| self.raw_node.report_unreachable(id));
     }
 }

@@ -13,13 +13,13 @@ use host::{Host, Mono};
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
-use super::{Group, RoleState};
+use super::{RaftGroup, RoleState};
 use crate::event::RaftEvent;
 
-impl Group {
+impl RaftGroup {
     /// Returns whether this node is the sole voter and is not the leader.
     fn is_sole_voter_not_leading(&self) -> bool {
-        let raft = &self.raw.raft;
+        let raft = &self.raw_node.raft;
         let is_sole_voter = || raft.prs().conf().voters().ids().iter().all(|id| id == raft.id);
         raft.state != StateRole::Leader && raft.promotable() && is_sole_voter()
     }
@@ -27,25 +27,26 @@ impl Group {
     /// Returns whether this node has voted for itself as the sole voter and is waiting for the
     /// disk.
     fn is_sole_candidate(&self) -> bool {
-        self.sole_candidate_term.is_some_and(|term| term == self.raw.raft.term)
+        self.sole_candidate_term.is_some_and(|term| term == self.raw_node.raft.term)
             && self.is_sole_voter_not_leading()
     }
 
     /// Returns whether the group ignores ticks until a disk write completes.
-    pub(crate) fn is_paused(&self) -> bool {
-        self.installing || self.is_sole_candidate()
+    pub(crate) fn is_ticking_paused(&self) -> bool {
+        self.installing_snapshot || self.is_sole_candidate()
     }
 
     /// Votes for this node if it is the sole voter and the next tick would start a campaign.
     /// Returns true if it voted.
     pub(super) fn handle_sole_voter_timeout(&mut self, host: &Host, now: Mono) -> bool {
-        let raft = &self.raw.raft;
+        let raft = &self.raw_node.raft;
         if raft.election_elapsed + 1 < raft.randomized_election_timeout()
             || !self.is_sole_voter_not_leading()
         {
             return false;
         }
-        let silent_ns = host::unit::nanos(now.since(self.last_leader_contact.max(self.last_led)));
+        let silent_ns =
+            host::unit::nanos(now.since(self.last_leader_contact.max(self.last_led_at)));
         let next = raft.term + 1;
         host.emit(RaftEvent::ElectionTimeout { group: self.id, silent_ns });
         self.vote_for_self(host, next);
@@ -56,7 +57,9 @@ impl Group {
     /// was consumed.
     pub(super) fn handle_sole_voter_timeout_now(&mut self, host: &Host, message: &Message) -> bool {
         let is_timeout_now = message.get_msg_type() == MessageType::MsgTimeoutNow;
-        if !is_timeout_now || message.term < self.raw.raft.term || !self.is_sole_voter_not_leading()
+        if !is_timeout_now
+            || message.term < self.raw_node.raft.term
+            || !self.is_sole_voter_not_leading()
         {
             return false;
         }
@@ -67,11 +70,11 @@ impl Group {
     }
 
     fn vote_for_self(&mut self, host: &Host, term: u64) {
-        let raft = &mut self.raw.raft;
+        let raft = &mut self.raw_node.raft;
         raft.become_follower(term, 0);
         raft.vote = raft.id;
         self.sole_candidate_term = Some(term);
-        self.last_observed = RoleState { term, role: StateRole::Follower, leader: 0 };
+        self.last_observed_role = RoleState { term, role: StateRole::Follower, leader: 0 };
         self.resample_election_timeout(host);
         host.emit(RaftEvent::Candidate { group: self.id, term });
     }
@@ -80,7 +83,7 @@ impl Group {
     /// durable.
     pub(crate) fn finish_sole_voter_election(&mut self, host: &Host) {
         let Some(term) = self.sole_candidate_term else { return };
-        let raft = &self.raw.raft;
+        let raft = &self.raw_node.raft;
         let id = raft.id;
         let log = &raft.raft_log;
         if self.durable_term < term || log.persisted != log.last_index() {
@@ -92,16 +95,16 @@ impl Group {
         {
             return;
         }
-        self.self_vote_term = term;
+        self.reported_self_vote_term = term;
         host.emit(RaftEvent::VoteGranted { group: self.id, term, to: id });
         // raft-rs increments the term when it campaigns. Step back so that it reaches the durable
         // term.
-        self.raw.raft.term = term - 1;
-        let _ = self.raw.campaign();
+        self.raw_node.raft.term = term - 1;
+        let _ = self.raw_node.campaign();
         if !self.is_leader() {
             // A pending membership change blocked the campaign. The term is used up, so restore it.
-            (self.raw.raft.term, self.raw.raft.vote) = (term, id);
+            (self.raw_node.raft.term, self.raw_node.raft.vote) = (term, id);
         }
-        self.observe_role(host, false);
+        self.handle_role_change(host, false);
     }
 }

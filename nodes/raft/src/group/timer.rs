@@ -11,52 +11,60 @@
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
-use super::Group;
+use super::RaftGroup;
 use crate::config::TimerRestarts;
 
 /// The election timer's state before a message that might wrongly restart it.
-pub(super) struct SavedTimer {
-    elapsed: usize,
-    timeout: usize,
+pub(super) struct SavedElectionTimer {
+    elapsed_ticks: usize,
+    timeout_ticks: usize,
     role: StateRole,
     /// The candidate and its term, if the message is a vote request.
-    request: Option<(u64, u64)>,
+    vote_request: Option<(u64, u64)>,
 }
 
-impl Group {
+impl RaftGroup {
     /// Saves the election timer if raft-rs might wrongly restart it for this message.
-    pub(super) fn save_election_timer(&self, message: &Message) -> Option<SavedTimer> {
+    pub(super) fn save_election_timer(&self, message: &Message) -> Option<SavedElectionTimer> {
         use MessageType::{MsgRequestVote, MsgRequestVoteResponse};
-        let raft = &self.raw.raft;
+        let raft = &self.raw_node.raft;
         // A node that is unaware of its removal campaigns forever, and would otherwise delay every
         // voter.
         let restarts = self.config.timer_restarts == TimerRestarts::NewTerm
-            && self.membership.votes(message.from);
+            && self.membership.is_voter(message.from);
         if restarts || raft.state == StateRole::Leader {
             return None;
         }
-        let request = match message.get_msg_type() {
+        let vote_request = match message.get_msg_type() {
             MsgRequestVote => Some((message.from, message.term)),
             MsgRequestVoteResponse => None,
             _ => return None,
         };
-        let elapsed = raft.election_elapsed;
+        let elapsed_ticks = raft.election_elapsed;
         let role = raft.state;
-        Some(SavedTimer { elapsed, timeout: self.election_timeout, role, request })
+        Some(SavedElectionTimer {
+            elapsed_ticks,
+            timeout_ticks: self.election_timeout_ticks,
+            role,
+            vote_request,
+        })
     }
 
     /// Restores the saved timer, unless the node granted the vote, became a candidate or became the
     /// leader.
-    pub(super) fn restore_election_timer(&mut self, timer: Option<SavedTimer>) {
-        let Some(SavedTimer { elapsed, timeout, role, request }) = timer else { return };
-        let raft = &mut self.raw.raft;
-        let granted = request == Some((raft.vote, raft.term));
+    pub(super) fn restore_election_timer(&mut self, timer: Option<SavedElectionTimer>) {
+        let Some(SavedElectionTimer { elapsed_ticks, timeout_ticks, role, vote_request }) = timer
+        else {
+            return;
+        };
+        let raft = &mut self.raw_node.raft;
+        let granted = vote_request == Some((raft.vote, raft.term));
         let became_candidate = raft.state == StateRole::Candidate && role != StateRole::Candidate;
         if granted || became_candidate || raft.state == StateRole::Leader {
             return;
         }
-        self.election_timeout = timeout;
-        raft.election_elapsed = elapsed;
-        raft.set_randomized_election_timeout(timeout);
+        self.election_timeout_ticks = timeout_ticks;
+        raft.election_elapsed = elapsed_ticks;
+        raft.set_randomized_election_timeout(timeout_ticks);
     }
 }

@@ -7,61 +7,63 @@
 
 use host::Host;
 
-use super::Group;
+use super::RaftGroup;
 use crate::ProposeError;
 use crate::event::RaftEvent;
 use crate::responder::Responder;
 
 /// The callback of a leadership transfer.
-pub(crate) type TransferReply = Responder<()>;
+pub(crate) type TransferResponder = Responder<()>;
 
 /// A leadership transfer in progress.
-pub(super) struct Transfer {
+pub(super) struct LeadershipTransfer {
     to: u64,
     /// The term in which the transfer started.
     term: u64,
-    replies: Vec<TransferReply>,
+    responders: Vec<TransferResponder>,
 }
 
-impl Group {
+impl RaftGroup {
     /// Starts transferring leadership to voter `to`.
-    pub(crate) fn transfer_leadership(&mut self, host: &Host, to: u64, reply: TransferReply) {
+    pub(crate) fn transfer_leadership(&mut self, host: &Host, to: u64, reply: TransferResponder) {
         // Append earlier proposals first, so that they are replicated to the target.
-        self.propose(host);
-        let raft = &self.raw.raft;
+        self.append_new_proposals(host);
+        let raft = &self.raw_node.raft;
         if !self.is_leader() {
             reply.respond(Err(ProposeError::NotLeader { leader: self.leader() }));
             return;
         }
-        if to == raft.id || !self.membership.votes(to) {
+        if to == raft.id || !self.membership.is_voter(to) {
             reply.respond(Err(ProposeError::Dropped));
             return;
         }
         let term = raft.term;
-        if let Some(transfer) = self.transfer.as_mut().filter(|t| t.to == to && t.term == term) {
-            transfer.replies.push(reply);
+        if let Some(transfer) =
+            self.leader_transfer.as_mut().filter(|t| t.to == to && t.term == term)
+        {
+            transfer.responders.push(reply);
             return;
         }
         self.end_transfer(Err(ProposeError::Dropped));
         // Release the lease before `MsgTimeoutNow` can be sent.
-        if !self.plants.lease_survives_transfer {
+        if !self.injected_bugs.lease_survives_transfer {
             self.release_lease(host, term);
         }
-        self.transfer = Some(Transfer { to, term, replies: vec![reply] });
-        self.raw.transfer_leader(to);
+        self.leader_transfer = Some(LeadershipTransfer { to, term, responders: vec![reply] });
+        self.raw_node.transfer_leader(to);
         host.emit(RaftEvent::TransferStarted { group: self.id, term, to });
-        self.observe_role(host, false);
+        self.handle_role_change(host, false);
     }
 
     /// Returns whether a leadership transfer is in progress.
     pub(crate) fn is_transferring(&self) -> bool {
-        self.transfer.is_some()
+        self.leader_transfer.is_some()
     }
 
     /// Completes the transfer once another leader is known, or fails it if raft-rs has aborted it.
-    pub(super) fn check_transfer(&mut self) {
-        let Some(transfer) = &self.transfer else { return };
-        let raft = &self.raw.raft;
+    pub(super) fn check_transfer_outcome(&mut self) {
+        let Some(transfer) = &self.leader_transfer else { return };
+        let raft = &self.raw_node.raft;
         if raft.term > transfer.term && raft.leader_id != 0 && raft.leader_id != raft.id {
             self.end_transfer(Ok(()));
         } else if self.is_leader() && (raft.term > transfer.term || raft.lead_transferee.is_none())
@@ -71,8 +73,8 @@ impl Group {
     }
 
     fn end_transfer(&mut self, outcome: Result<(), ProposeError>) {
-        if let Some(transfer) = self.transfer.take() {
-            transfer.replies.into_iter().for_each(|reply| reply.respond(outcome));
+        if let Some(transfer) = self.leader_transfer.take() {
+            transfer.responders.into_iter().for_each(|reply| reply.respond(outcome));
         }
     }
 }

@@ -16,14 +16,14 @@
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 
-use super::Group;
+use super::RaftGroup;
 
-impl Group {
+impl RaftGroup {
     /// If a heartbeat commits entries that this node has lost, clears its commit index and returns
     /// the rejection to send.
     pub(super) fn reject_lost_commit(&self, message: &mut Message) -> Option<Message> {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
-        let raft = &self.raw.raft;
+        let raft = &self.raw_node.raft;
         let current = message.term >= raft.term;
         let last = raft.raft_log.last_index();
         let lacks = message.commit > last && (last == 0 || !self.config.ack_waits_flush);
@@ -46,10 +46,10 @@ impl Group {
         let is_response = message.get_msg_type() == MessageType::MsgAppendResponse;
         let last = message.reject_hint;
         let short = message.reject && (last == 0 || !self.config.ack_waits_flush);
-        if !is_response || !short || !self.is_leader() || message.term != self.raw.raft.term {
+        if !is_response || !short || !self.is_leader() || message.term != self.raw_node.raft.term {
             return;
         }
-        let Some(peer) = self.raw.raft.mut_prs().get_mut(message.from) else { return };
+        let Some(peer) = self.raw_node.raft.mut_prs().get_mut(message.from) else { return };
         if peer.matched > last && peer.state != ProgressState::Snapshot {
             peer.matched = 0;
             peer.become_probe();

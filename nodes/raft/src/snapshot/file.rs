@@ -17,29 +17,29 @@ use bytes::{BufMut, Bytes, BytesMut};
 use host::Chunks;
 use raft::eraftpb::ConfState;
 
-use crate::format::UNKNOWN_FORMAT;
+use crate::format::UNKNOWN_FORMAT_MESSAGE;
 use crate::log::LogPosition;
-use crate::rope::{Numbers, Reader};
-use crate::wal::codec::{MAX_CONTEXT, decode_conf, encode_conf};
+use crate::rope::{LittleEndianReader, RopeReader};
+use crate::wal::codec::{MAX_RECORD_CONTEXT_LEN, decode_conf_state, encode_conf_state};
 
-pub(crate) const HEADER: usize = 64;
+pub(crate) const SECTION_HEADER_LEN: usize = 64;
 /// The maximum snapshot size in bytes. A larger transfer is rejected before it starts.
-pub(crate) const MAX_LEN: u64 = 64 << 30;
-const MAGIC: u32 = u32::from_le_bytes(*b"wtks");
+pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 64 << 30;
+const SNAPSHOT_MAGIC: u32 = u32::from_le_bytes(*b"wtks");
 /// The version of the file format, independent of the format of the state machine's image.
-const FORMAT: u32 = 0;
+const SNAPSHOT_FORMAT_VERSION: u32 = 0;
 
 /// A state machine's data as one rope, with its crc32.
 #[derive(Clone, Debug, Default)]
-pub struct Image {
+pub struct SnapshotImage {
     data: Chunks,
     crc: crc32fast::Hasher,
 }
 
-impl Image {
+impl SnapshotImage {
     /// Creates an empty image.
-    pub fn new() -> Image {
-        Image::default()
+    pub fn new() -> SnapshotImage {
+        SnapshotImage::default()
     }
 
     /// Appends `part` and computes its CRC-32.
@@ -49,10 +49,16 @@ impl Image {
     }
 
     /// Appends `part`, whose CRC-32 is `crc`, without reading it.
-    pub fn push_summed(&mut self, part: Bytes, crc: u32) {
+    pub fn push_with_crc(&mut self, part: Bytes, crc: u32) {
         let part_crc = crc32fast::Hasher::new_with_initial_len(crc, part.len() as u64);
         self.crc.combine(&part_crc);
         self.data.push(part);
+    }
+
+    /// The released name of [`Self::push_with_crc`].
+    #[doc(hidden)]
+    pub fn push_summed(&mut self, part: Bytes, crc: u32) {
+        self.push_with_crc(part, crc)
     }
 
     /// The contents of the image.
@@ -62,31 +68,31 @@ impl Image {
 }
 
 /// Returns the path of a completed snapshot.
-pub(crate) fn path(group: u32, index: u64) -> String {
+pub(crate) fn snapshot_path(group: u32, index: u64) -> String {
     format!("snap/{group}-{index:016}")
 }
 
 /// Encodes a snapshot file.
-pub(crate) fn encode(
+pub(crate) fn encode_snapshot_file(
     group: u32,
     mark: LogPosition,
     conf: &ConfState,
-    (since, image): (u64, &Image),
+    (since, image): (u64, &SnapshotImage),
 ) -> Chunks {
-    let members = encode_conf(conf);
-    let mut out = BytesMut::with_capacity(HEADER + members.len());
+    let members = encode_conf_state(conf);
+    let mut out = BytesMut::with_capacity(SECTION_HEADER_LEN + members.len());
     out.put_u32_le(0);
-    out.put_u32_le(MAGIC);
+    out.put_u32_le(SNAPSHOT_MAGIC);
     out.put_u32_le(members.len() as u32);
     out.put_u32_le(image.crc.clone().finalize());
     out.put_u32_le(group);
-    out.put_u32_le(FORMAT);
+    out.put_u32_le(SNAPSHOT_FORMAT_VERSION);
     out.put_u64_le(mark.index);
     out.put_u64_le(mark.term);
-    out.put_u64_le(mark.chain);
+    out.put_u64_le(mark.chain_hash);
     out.put_u64_le(image.data.len());
     out.put_u64_le(since);
-    assert_eq!(out.len(), HEADER);
+    assert_eq!(out.len(), SECTION_HEADER_LEN);
     out.put_slice(&members);
     let crc = crc32fast::hash(&out[4..]);
     out[..4].copy_from_slice(&crc.to_le_bytes());
@@ -97,55 +103,55 @@ pub(crate) fn encode(
 
 /// One decoded section of a snapshot file: a full snapshot or a delta.
 #[derive(Debug)]
-pub(crate) struct Section {
+pub(crate) struct SnapshotSection {
     /// The index of the base snapshot, or 0 for a full snapshot.
-    pub(crate) since: u64,
+    pub(crate) base_index: u64,
     pub(crate) group: u32,
-    pub(crate) mark: LogPosition,
+    pub(crate) position: LogPosition,
     pub(crate) conf: ConfState,
-    pub(crate) data: Chunks,
+    pub(crate) image: Chunks,
 }
 
 /// The fixed-size header of a section, parsed but not yet verified.
-struct SectionHeader {
-    crc: u32,
+struct SnapshotSectionHeader {
+    header_crc: u32,
     membership_len: u32,
     image_crc: u32,
     group: u32,
-    format: u32,
-    mark: LogPosition,
+    format_version: u32,
+    position: LogPosition,
     image_len: u64,
-    since: u64,
+    base_index: u64,
 }
 
-impl SectionHeader {
-    fn read(header: &[u8]) -> Result<SectionHeader, &'static str> {
+impl SnapshotSectionHeader {
+    fn parse(header: &[u8]) -> Result<SnapshotSectionHeader, &'static str> {
         let numbers = || {
-            let mut n = Numbers(header);
-            let crc = n.u32()?;
+            let mut n = LittleEndianReader(header);
+            let header_crc = n.u32()?;
             let magic = n.u32()?;
             let members = n.u32()?;
             let image_crc = n.u32()?;
             let group = n.u32()?;
-            let format = n.u32()?;
-            let mark = LogPosition { index: n.u64()?, term: n.u64()?, chain: n.u64()? };
+            let format_version = n.u32()?;
+            let position = LogPosition { index: n.u64()?, term: n.u64()?, chain_hash: n.u64()? };
             let image_len = n.u64()?;
-            let since = n.u64()?;
-            let head = SectionHeader {
-                crc,
+            let base_index = n.u64()?;
+            let head = SnapshotSectionHeader {
+                header_crc,
                 membership_len: members,
                 image_crc,
                 group,
-                format,
-                mark,
+                format_version,
+                position,
                 image_len,
-                since,
+                base_index,
             };
             Some((magic, head))
         };
         let (magic, head) = numbers().ok_or("the header is truncated")?;
-        let plausible =
-            magic == MAGIC && (1..=MAX_CONTEXT).contains(&(head.membership_len as usize));
+        let plausible = magic == SNAPSHOT_MAGIC
+            && (1..=MAX_RECORD_CONTEXT_LEN).contains(&(head.membership_len as usize));
         if plausible { Ok(head) } else { Err("not a snapshot file") }
     }
 
@@ -154,26 +160,29 @@ impl SectionHeader {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&header[4..]);
         hasher.update(members);
-        if hasher.finalize() != self.crc {
+        if hasher.finalize() != self.header_crc {
             return Err("header checksum mismatch");
         }
-        decode_conf(members).filter(|_| self.format == FORMAT).ok_or(UNKNOWN_FORMAT)
+        decode_conf_state(members)
+            .filter(|_| self.format_version == SNAPSHOT_FORMAT_VERSION)
+            .ok_or(UNKNOWN_FORMAT_MESSAGE)
     }
 }
 
 /// Returns the index of the base snapshot named in `header`, or 0 for a full snapshot.
-pub(crate) fn base_index(header: &[u8]) -> Result<u64, &'static str> {
-    SectionHeader::read(header).map(|head| head.since)
+pub(crate) fn parse_base_index(header: &[u8]) -> Result<u64, &'static str> {
+    SnapshotSectionHeader::parse(header).map(|head| head.base_index)
 }
 
 /// Decodes and verifies a file. Returns at least one section.
-pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Section>, &'static str> {
-    let mut all = Vec::<Section>::new();
+pub(crate) fn decode_snapshot_file(rope: &Chunks) -> Result<Vec<SnapshotSection>, &'static str> {
+    let mut all = Vec::<SnapshotSection>::new();
     let mut at = 0;
     while all.is_empty() || at < rope.len() {
         let (decoded, len) = decode_section(&rope.slice(at, rope.len() - at))?;
-        let follows =
-            |last: &Section| (decoded.group, decoded.since) == (last.group, last.mark.index);
+        let follows = |last: &SnapshotSection| {
+            (decoded.group, decoded.base_index) == (last.group, last.position.index)
+        };
         if !all.last().is_none_or(follows) {
             return Err("a section is not based on the previous one");
         }
@@ -184,10 +193,10 @@ pub(crate) fn decode(rope: &Chunks) -> Result<Vec<Section>, &'static str> {
 }
 
 /// Decodes the first section of `rope` and returns it with its length.
-fn decode_section(rope: &Chunks) -> Result<(Section, u64), &'static str> {
-    let mut reader = Reader::new(rope);
-    let header = reader.take(HEADER as u64).ok_or("the header is truncated")?;
-    let head = SectionHeader::read(&header)?;
+fn decode_section(rope: &Chunks) -> Result<(SnapshotSection, u64), &'static str> {
+    let mut reader = RopeReader::new(rope);
+    let header = reader.take(SECTION_HEADER_LEN as u64).ok_or("the header is truncated")?;
+    let head = SnapshotSectionHeader::parse(&header)?;
     let members =
         reader.take(u64::from(head.membership_len)).ok_or("the membership is truncated")?;
     let conf = head.verify(&header, &members)?;
@@ -196,55 +205,55 @@ fn decode_section(rope: &Chunks) -> Result<(Section, u64), &'static str> {
     if len > reader.left() {
         return Err("the image length exceeds the file size");
     }
-    let data = rope.slice(image_offset, len);
+    let image = rope.slice(image_offset, len);
     let mut hasher = crc32fast::Hasher::new();
-    data.parts().for_each(|part| host::crc::add(&mut hasher, part));
+    image.parts().for_each(|part| host::crc::update_checksum(&mut hasher, part));
     if hasher.finalize() != head.image_crc {
         return Err("image checksum mismatch");
     }
-    let SectionHeader { group, mark, since, .. } = head;
-    Ok((Section { group, mark, conf, data, since }, image_offset + len))
+    let SnapshotSectionHeader { group, position, base_index, .. } = head;
+    Ok((SnapshotSection { group, position, conf, image, base_index }, image_offset + len))
 }
 
 /// Verifies an incoming snapshot file without buffering it. The file must match its announcement
 /// before it gets its final name, because the snapshot then replaces log entries.
-pub(crate) struct StreamVerifier<'a> {
+pub(crate) struct SnapshotStreamVerifier<'a> {
     pub(crate) group: u32,
-    pub(crate) mark: LogPosition,
-    pub(crate) conf: &'a ConfState,
+    pub(crate) announced_position: LogPosition,
+    pub(crate) announced_conf: &'a ConfState,
     /// The length of the whole file.
-    pub(crate) len: u64,
+    pub(crate) announced_len: u64,
     /// The offset of the current section, and the index of the snapshot that it must be based on.
     section_offset: u64,
-    expected_base: u64,
+    expected_base_index: u64,
     /// The current section's header and membership, as received so far.
-    prefix: Vec<u8>,
-    head: Option<SectionHeader>,
-    image: crc32fast::Hasher,
+    header_buffer: Vec<u8>,
+    section_header: Option<SnapshotSectionHeader>,
+    image_hasher: crc32fast::Hasher,
     /// The number of image bytes still to come in the current section.
-    left: u64,
+    image_bytes_left: u64,
 }
 
-impl<'a> StreamVerifier<'a> {
+impl<'a> SnapshotStreamVerifier<'a> {
     pub(crate) fn new(
         group: u32,
-        mark: LogPosition,
-        conf: &'a ConfState,
-        len: u64,
-    ) -> StreamVerifier<'a> {
+        announced_position: LogPosition,
+        announced_conf: &'a ConfState,
+        announced_len: u64,
+    ) -> SnapshotStreamVerifier<'a> {
         let front = Vec::new();
-        let image = crc32fast::Hasher::new();
-        StreamVerifier {
+        let image_hasher = crc32fast::Hasher::new();
+        SnapshotStreamVerifier {
             group,
-            mark,
-            conf,
-            len,
+            announced_position,
+            announced_conf,
+            announced_len,
             section_offset: 0,
-            expected_base: 0,
-            prefix: front,
-            head: None,
-            image,
-            left: 0,
+            expected_base_index: 0,
+            header_buffer: front,
+            section_header: None,
+            image_hasher,
+            image_bytes_left: 0,
         }
     }
 
@@ -255,27 +264,33 @@ impl<'a> StreamVerifier<'a> {
 
     fn push_slice(&mut self, mut part: &[u8]) -> Result<(), &'static str> {
         while !part.is_empty() {
-            let members = self.head.as_ref().map_or(0, |h| h.membership_len as usize);
-            let missing = HEADER + members - self.prefix.len();
+            let members = self.section_header.as_ref().map_or(0, |h| h.membership_len as usize);
+            let missing = SECTION_HEADER_LEN + members - self.header_buffer.len();
             if missing > 0 {
                 let (front, rest) = part.split_at(missing.min(part.len()));
-                self.prefix.extend_from_slice(front);
+                self.header_buffer.extend_from_slice(front);
                 part = rest;
                 if front.len() < missing {
                     return Ok(());
                 }
-                match &self.head {
-                    None => self.head = Some(SectionHeader::read(&self.prefix)?),
-                    Some(head) => self.left = self.check_section(head)?,
+                match &self.section_header {
+                    None => {
+                        self.section_header =
+                            Some(SnapshotSectionHeader::parse(&self.header_buffer)?)
+                    }
+                    Some(head) => self.image_bytes_left = self.check_section(head)?,
                 }
             } else {
-                let (image, rest) = part.split_at(part.len().min(self.left as usize));
-                self.image.update(image);
-                self.left -= image.len() as u64;
+                let (image, rest) = part.split_at(part.len().min(self.image_bytes_left as usize));
+                self.image_hasher.update(image);
+                self.image_bytes_left -= image.len() as u64;
                 part = rest;
             }
-            let members = self.head.as_ref().map_or(0, |h| h.membership_len as usize);
-            if members > 0 && self.prefix.len() == HEADER + members && self.left == 0 {
+            let members = self.section_header.as_ref().map_or(0, |h| h.membership_len as usize);
+            if members > 0
+                && self.header_buffer.len() == SECTION_HEADER_LEN + members
+                && self.image_bytes_left == 0
+            {
                 self.finish_section()?;
             }
         }
@@ -284,19 +299,19 @@ impl<'a> StreamVerifier<'a> {
 
     /// Checks the current section's header and membership against the announcement. Returns the
     /// image length.
-    fn check_section(&self, head: &SectionHeader) -> Result<u64, &'static str> {
-        let (header, members) = self.prefix.split_at(HEADER);
+    fn check_section(&self, head: &SnapshotSectionHeader) -> Result<u64, &'static str> {
+        let (header, members) = self.header_buffer.split_at(SECTION_HEADER_LEN);
         let conf = head.verify(header, members)?;
-        let front = self.section_offset + self.prefix.len() as u64;
+        let front = self.section_offset + self.header_buffer.len() as u64;
         let end = head.image_len.checked_add(front);
-        if end.is_none_or(|end| end > self.len) {
+        if end.is_none_or(|end| end > self.announced_len) {
             return Err("the length does not match the announcement");
         }
-        let fits = match end == Some(self.len) {
-            true => head.mark == self.mark && conf == *self.conf,
-            false => head.mark.index < self.mark.index,
+        let fits = match end == Some(self.announced_len) {
+            true => head.position == self.announced_position && conf == *self.announced_conf,
+            false => head.position.index < self.announced_position.index,
         };
-        if !fits || (head.group, head.since) != (self.group, self.expected_base) {
+        if !fits || (head.group, head.base_index) != (self.group, self.expected_base_index) {
             return Err("the snapshot does not match the announcement");
         }
         Ok(head.image_len)
@@ -304,17 +319,18 @@ impl<'a> StreamVerifier<'a> {
 
     /// Verifies the image checksum of a fully received section and moves on to the next.
     fn finish_section(&mut self) -> Result<(), &'static str> {
-        let head = self.head.take().expect("the header was received");
-        self.section_offset += self.prefix.len() as u64 + head.image_len;
-        self.expected_base = head.mark.index;
-        self.prefix.clear();
-        let fits = std::mem::take(&mut self.image).finalize() == head.image_crc;
+        let head = self.section_header.take().expect("the header was received");
+        self.section_offset += self.header_buffer.len() as u64 + head.image_len;
+        self.expected_base_index = head.position.index;
+        self.header_buffer.clear();
+        let fits = std::mem::take(&mut self.image_hasher).finalize() == head.image_crc;
         if fits { Ok(()) } else { Err("image checksum mismatch") }
     }
 
     /// Checks that the snapshot is complete, after all announced bytes were pushed.
     pub(crate) fn finish(self) -> Result<(), &'static str> {
-        let complete = self.section_offset == self.len && self.expected_base == self.mark.index;
+        let complete = self.section_offset == self.announced_len
+            && self.expected_base_index == self.announced_position.index;
         if complete { Ok(()) } else { Err("the snapshot is truncated") }
     }
 }
@@ -324,38 +340,51 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn sample() -> (Chunks, Chunks) {
-        let mut image = Image::new();
+    fn sample_file_and_image() -> (Chunks, Chunks) {
+        let mut image = SnapshotImage::new();
         image.push(Bytes::from_static(b"head"));
         let body = Bytes::from(vec![5u8; 3000]);
-        image.push_summed(body.clone(), crc32fast::hash(&body));
+        image.push_with_crc(body.clone(), crc32fast::hash(&body));
         image.push(Bytes::from_static(b"tail"));
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-        (encode(3, LogPosition { index: 9, term: 2, chain: 4 }, &conf, (0, &image)), image.data)
+        (
+            encode_snapshot_file(
+                3,
+                LogPosition { index: 9, term: 2, chain_hash: 4 },
+                &conf,
+                (0, &image),
+            ),
+            image.data,
+        )
     }
 
     /// A full snapshot and two deltas, ending in the snapshot of `sample`.
-    fn chain() -> Chunks {
+    fn sample_delta_chain() -> Chunks {
         let conf = ConfState { voters: vec![1, 2], ..ConfState::default() };
         let mut file = Chunks::new();
         for (since, index) in [(0, 5), (5, 7)] {
-            let mut image = Image::new();
+            let mut image = SnapshotImage::new();
             image.push(vec![index as u8; 300 * (index as usize - 5)].into());
-            file.extend(&encode(
+            file.extend(&encode_snapshot_file(
                 3,
-                LogPosition { index, term: 2, chain: 3 },
+                LogPosition { index, term: 2, chain_hash: 3 },
                 &conf,
                 (since, &image),
             ));
         }
-        let (last, image) = sample();
-        let conf = decode(&last).unwrap().remove(0).conf;
-        let image = Image { crc: crc(&image), data: image };
-        file.extend(&encode(3, LogPosition { index: 9, term: 2, chain: 4 }, &conf, (7, &image)));
+        let (last, image) = sample_file_and_image();
+        let conf = decode_snapshot_file(&last).unwrap().remove(0).conf;
+        let image = SnapshotImage { crc: crc_hasher_of(&image), data: image };
+        file.extend(&encode_snapshot_file(
+            3,
+            LogPosition { index: 9, term: 2, chain_hash: 4 },
+            &conf,
+            (7, &image),
+        ));
         file
     }
 
-    fn crc(data: &Chunks) -> crc32fast::Hasher {
+    fn crc_hasher_of(data: &Chunks) -> crc32fast::Hasher {
         let mut crc = crc32fast::Hasher::new();
         data.parts().for_each(|part| crc.update(part));
         crc
@@ -363,30 +392,42 @@ mod tests {
 
     #[test]
     fn each_section_must_be_based_on_the_previous() {
-        let file = chain();
-        let all = decode(&file).unwrap();
-        let marks: Vec<_> = all.iter().map(|r| (r.since, r.mark.index, r.data.len())).collect();
-        assert_eq!(marks, [(0, 5, 0), (5, 7, 600), (7, 9, sample().1.len())]);
+        let file = sample_delta_chain();
+        let all = decode_snapshot_file(&file).unwrap();
+        let marks: Vec<_> =
+            all.iter().map(|r| (r.base_index, r.position.index, r.image.len())).collect();
+        assert_eq!(marks, [(0, 5, 0), (5, 7, 600), (7, 9, sample_file_and_image().1.len())]);
         // Drop the middle section.
-        let first = HEADER as u64 + 32;
-        let last = all[2].data.len() + HEADER as u64 + 40;
+        let first = SECTION_HEADER_LEN as u64 + 32;
+        let last = all[2].image.len() + SECTION_HEADER_LEN as u64 + 40;
         let mut holed = file.slice(0, first);
         holed.extend(&file.slice(file.len() - last, last));
-        assert_eq!(decode(&holed).unwrap_err(), "a section is not based on the previous one");
-        assert!(!verifies(&holed, all[2].mark, &[1, 2, 3], 50));
+        assert_eq!(
+            decode_snapshot_file(&holed).unwrap_err(),
+            "a section is not based on the previous one"
+        );
+        assert!(!passes_stream_verifier(&holed, all[2].position, &[1, 2, 3], 50));
     }
 
     #[test]
     fn snapshot_round_trips() {
-        let (file, data) = sample();
-        let read = decode(&file).unwrap().remove(0);
-        assert_eq!((read.group, read.mark.index, &read.conf.voters[..]), (3, 9, &[1, 2, 3][..]));
-        assert_eq!(read.data, data);
+        let (file, data) = sample_file_and_image();
+        let read = decode_snapshot_file(&file).unwrap().remove(0);
+        assert_eq!(
+            (read.group, read.position.index, &read.conf.voters[..]),
+            (3, 9, &[1, 2, 3][..])
+        );
+        assert_eq!(read.image, data);
     }
 
-    fn verifies(file: &Chunks, announced: LogPosition, voters: &[u64], step: usize) -> bool {
+    fn passes_stream_verifier(
+        file: &Chunks,
+        announced: LogPosition,
+        voters: &[u64],
+        step: usize,
+    ) -> bool {
         let conf = ConfState { voters: voters.to_vec(), ..ConfState::default() };
-        let mut verifier = StreamVerifier::new(3, announced, &conf, file.len());
+        let mut verifier = SnapshotStreamVerifier::new(3, announced, &conf, file.len());
         let flat = file.to_bytes();
         let mut pieces = flat.chunks(step).map(|c| Chunks::from(c.to_vec()));
         pieces.all(|piece| verifier.push(&piece).is_ok()) && verifier.finish().is_ok()
@@ -394,32 +435,49 @@ mod tests {
 
     #[test]
     fn incoming_file_must_match_announcement() {
-        let mark = LogPosition { index: 9, term: 2, chain: 4 };
+        let mark = LogPosition { index: 9, term: 2, chain_hash: 4 };
         let steps = [1, 7, 64, 100, 10_000].into_iter();
-        for (step, file) in steps.flat_map(|step| [(step, sample().0), (step, chain())]) {
-            assert!(verifies(&file, mark, &[1, 2, 3], step));
-            assert!(!verifies(&file, LogPosition { index: 10, ..mark }, &[1, 2, 3], step));
-            assert!(!verifies(&file, LogPosition { chain: 5, ..mark }, &[1, 2, 3], step));
-            assert!(!verifies(&file, mark, &[1, 2], step));
-            assert!(!verifies(&file.slice(0, file.len() - 1), mark, &[1, 2, 3], step));
-            assert!(!verifies(&file.slice(0, 70), mark, &[1, 2, 3], step));
+        for (step, file) in
+            steps.flat_map(|step| [(step, sample_file_and_image().0), (step, sample_delta_chain())])
+        {
+            assert!(passes_stream_verifier(&file, mark, &[1, 2, 3], step));
+            assert!(!passes_stream_verifier(
+                &file,
+                LogPosition { index: 10, ..mark },
+                &[1, 2, 3],
+                step
+            ));
+            assert!(!passes_stream_verifier(
+                &file,
+                LogPosition { chain_hash: 5, ..mark },
+                &[1, 2, 3],
+                step
+            ));
+            assert!(!passes_stream_verifier(&file, mark, &[1, 2], step));
+            assert!(!passes_stream_verifier(
+                &file.slice(0, file.len() - 1),
+                mark,
+                &[1, 2, 3],
+                step
+            ));
+            assert!(!passes_stream_verifier(&file.slice(0, 70), mark, &[1, 2, 3], step));
         }
     }
 
     #[test]
     fn unknown_format_is_distinguished_from_corruption() {
-        let mut bytes = sample().0.to_bytes().to_vec();
+        let mut bytes = sample_file_and_image().0.to_bytes().to_vec();
         let conf = ConfState::default();
         bytes[20] = 1;
         let damaged = Chunks::from(bytes.clone());
-        assert_eq!(decode(&damaged).unwrap_err(), "header checksum mismatch");
+        assert_eq!(decode_snapshot_file(&damaged).unwrap_err(), "header checksum mismatch");
         let members = u32::from_le_bytes(bytes[8..12].try_into().unwrap()) as usize;
-        let crc = crc32fast::hash(&bytes[4..HEADER + members]);
+        let crc = crc32fast::hash(&bytes[4..SECTION_HEADER_LEN + members]);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());
         let later = Chunks::from(bytes);
-        assert_eq!(decode(&later).unwrap_err(), UNKNOWN_FORMAT);
-        let mut verifier = StreamVerifier::new(3, LogPosition::START, &conf, later.len());
-        assert_eq!(verifier.push(&later), Err(UNKNOWN_FORMAT));
+        assert_eq!(decode_snapshot_file(&later).unwrap_err(), UNKNOWN_FORMAT_MESSAGE);
+        let mut verifier = SnapshotStreamVerifier::new(3, LogPosition::START, &conf, later.len());
+        assert_eq!(verifier.push(&later), Err(UNKNOWN_FORMAT_MESSAGE));
     }
 
     proptest! {
@@ -430,27 +488,27 @@ mod tests {
             step in 1usize..500,
             chained in any::<bool>(),
         ) {
-            let file = if chained { chain() } else { sample().0 };
+            let file = if chained { sample_delta_chain() } else { sample_file_and_image().0 };
             let mut bytes = file.to_bytes().to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
-            let mark = LogPosition { index: 9, term: 2, chain: 4 };
-            prop_assert!(!verifies(&Chunks::from(bytes), mark, &[1, 2, 3], step));
+            let mark = LogPosition { index: 9, term: 2, chain_hash: 4 };
+            prop_assert!(!passes_stream_verifier(&Chunks::from(bytes), mark, &[1, 2, 3], step));
         }
 
         #[test]
         fn corruption_is_detected(at in any::<prop::sample::Index>(), flip in 1u8..) {
-            let mut bytes = sample().0.to_bytes().to_vec();
+            let mut bytes = sample_file_and_image().0.to_bytes().to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
-            prop_assert!(decode(&Chunks::from(bytes)).is_err());
+            prop_assert!(decode_snapshot_file(&Chunks::from(bytes)).is_err());
         }
 
         #[test]
         fn truncation_is_detected(at in any::<prop::sample::Index>()) {
-            let bytes = sample().0.to_bytes();
+            let bytes = sample_file_and_image().0.to_bytes();
             let cut = bytes.slice(..at.index(bytes.len()));
-            prop_assert!(decode(&Chunks::from(cut)).is_err());
+            prop_assert!(decode_snapshot_file(&Chunks::from(cut)).is_err());
         }
     }
 }

@@ -11,38 +11,38 @@
 use std::io;
 use std::time::Duration;
 
-use host::{Addr, Chunks, Class, Host, OpenMode, Receiver, Sender, Style, is_full};
+use host::{Addr, Chunks, DeliveryMode, Host, IoClass, OpenMode, Receiver, Sender, is_disk_full};
 use raft::eraftpb::{Message, MessageType};
 
-use super::file::{MAX_LEN, StreamVerifier, path};
-use super::read::chain_indices;
-use crate::driver::Input;
-use crate::format::{UNKNOWN_FORMAT, foreign};
+use super::file::{MAX_SNAPSHOT_BYTES, SnapshotStreamVerifier, snapshot_path};
+use super::read::snapshot_chain_indices;
+use crate::driver::DriverInput;
+use crate::format::{UNKNOWN_FORMAT_MESSAGE, unknown_format_error};
 use crate::log::decode_snapshot_position;
 use crate::mailbox::Mailbox;
-use crate::transport::accept::Acceptor;
-use crate::transport::codec::{decode_one, encode_one};
-use crate::transport::{Purpose, hello};
+use crate::transport::accept::PeerAcceptor;
+use crate::transport::codec::{decode_announcement, encode_announcement};
+use crate::transport::{ConnectionPurpose, encode_hello};
 
-const SNAPSHOT: Class = Class("snapshot");
-const CHUNK_BYTES: u64 = 1_000_000;
-const DONE: &[u8] = b"done";
+const SNAPSHOT_IO_CLASS: IoClass = IoClass("snapshot");
+const SEND_CHUNK_BYTES: u64 = 1_000_000;
+const SNAPSHOT_DONE_REPLY: &[u8] = b"done";
 /// How long a receiver that is out of space delays its rejection, and so the sender's retry.
-const NO_SPACE_DELAY: Duration = Duration::from_secs(1);
+const NO_SPACE_REJECT_DELAY: Duration = Duration::from_secs(1);
 
 /// An outgoing snapshot transfer.
 pub(crate) struct SnapshotSender {
     pub(crate) host: Host,
-    pub(crate) addr: Addr,
+    pub(crate) peer_addr: Addr,
     pub(crate) me: u64,
-    pub(crate) cluster: u64,
+    pub(crate) cluster_hash: u64,
     pub(crate) connect_timeout: Duration,
     pub(crate) stall_timeout: Duration,
     /// Whether the snapshot may be based on others. If so, the entire chain is sent as one file.
-    pub(crate) chained: bool,
+    pub(crate) may_have_deltas: bool,
     pub(crate) group: u32,
     pub(crate) message: Message,
-    pub(crate) inbox: Mailbox<Input>,
+    pub(crate) driver_inbox: Mailbox<DriverInput>,
 }
 
 impl SnapshotSender {
@@ -51,47 +51,52 @@ impl SnapshotSender {
         let group = self.group;
         let to = self.message.to;
         let index = self.message.get_snapshot().get_metadata().index;
-        let ok = self.transfer(index).await.is_ok();
-        let _ = self.inbox.push(Input::SnapshotSent { group, to, index, ok });
+        let succeeded = self.send_snapshot(index).await.is_ok();
+        let _ = self.driver_inbox.push(DriverInput::SnapshotSent { group, to, index, succeeded });
     }
 
-    async fn transfer(&mut self, index: u64) -> io::Result<()> {
+    async fn send_snapshot(&mut self, index: u64) -> io::Result<()> {
         let disk = self.host.disk();
-        let chain = match self.chained {
-            true => chain_indices(&disk, self.group, index).await?,
+        let chain = match self.may_have_deltas {
+            true => snapshot_chain_indices(&disk, self.group, index).await?,
             false => vec![index],
         };
         let mut files = Vec::new();
         let mut len = 0;
         for index in chain {
-            let file = disk.open(&path(self.group, index), OpenMode::Existing).await?;
+            let file = disk.open(&snapshot_path(self.group, index), OpenMode::Existing).await?;
             let bytes = file.len().await?;
             files.push((file, bytes));
             len += bytes;
         }
         let net = self.host.net();
         let (mut tx, mut rx) =
-            net.dial(&self.addr, self.connect_timeout, Style::Stream).await?.split();
+            net.dial(&self.peer_addr, self.connect_timeout, DeliveryMode::Stream).await?.split();
         let clock = self.host.clock();
-        tx.send(SNAPSHOT, hello(Purpose::Snapshot, self.me, self.cluster)).await?;
+        tx.send(
+            SNAPSHOT_IO_CLASS,
+            encode_hello(ConnectionPurpose::Snapshot, self.me, self.cluster_hash),
+        )
+        .await?;
         let message = std::mem::take(&mut self.message);
-        tx.send(SNAPSHOT, encode_one(self.group, message, len)).await?;
+        tx.send(SNAPSHOT_IO_CLASS, encode_announcement(self.group, message, len)).await?;
         for (file, len) in files {
             let mut at = 0;
             while at < len {
-                let piece = file.read_at(at, CHUNK_BYTES.min(len - at)).await?;
+                let piece = file.read_at(at, SEND_CHUNK_BYTES.min(len - at)).await?;
                 if piece.is_empty() {
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
                 at += piece.len();
-                let sent = clock.within(self.stall_timeout, tx.send(SNAPSHOT, piece)).await;
+                let sent =
+                    clock.timeout(self.stall_timeout, tx.send(SNAPSHOT_IO_CLASS, piece)).await;
                 sent.ok_or(io::ErrorKind::TimedOut)??;
             }
         }
         let response =
-            clock.within(self.stall_timeout, rx.recv()).await.ok_or(io::ErrorKind::TimedOut)??;
+            clock.timeout(self.stall_timeout, rx.recv()).await.ok_or(io::ErrorKind::TimedOut)??;
         match response {
-            Some(response) if response.to_bytes()[..] == *DONE => Ok(()),
+            Some(response) if response.to_bytes()[..] == *SNAPSHOT_DONE_REPLY => Ok(()),
             _ => Err(io::ErrorKind::ConnectionReset.into()),
         }
     }
@@ -99,18 +104,19 @@ impl SnapshotSender {
 
 /// Receives one snapshot. On failure, closes the connection and removes the temporary file. If disk
 /// space or memory ran out, waits before closing, because the sender retries immediately.
-pub(crate) async fn receive(
-    accept: &Acceptor,
+pub(crate) async fn receive_snapshot(
+    accept: &PeerAcceptor,
     from: u64,
     connection_id: u64,
     mut tx: Sender,
     mut rx: Receiver,
 ) {
     let mut tmp = None;
-    match store(accept, from, connection_id, &mut rx, &mut tmp).await {
+    match store_incoming_snapshot(accept, from, connection_id, &mut rx, &mut tmp).await {
         Ok(message) => {
-            if accept.inbox.push(message).is_ok() {
-                let _ = tx.send(SNAPSHOT, Chunks::from(DONE.to_vec())).await;
+            if accept.driver_inbox.push(message).is_ok() {
+                let _ =
+                    tx.send(SNAPSHOT_IO_CLASS, Chunks::from(SNAPSHOT_DONE_REPLY.to_vec())).await;
             }
         }
         Err(error) => {
@@ -118,9 +124,9 @@ pub(crate) async fn receive(
                 let _ = accept.host.disk().remove(&tmp).await;
             }
             if error.kind() == io::ErrorKind::Unsupported {
-                let _ = accept.inbox.push(Input::Failed(error));
-            } else if is_full(&error) || error.kind() == io::ErrorKind::OutOfMemory {
-                let pause = NO_SPACE_DELAY.min(accept.config.snapshot_stall / 2);
+                let _ = accept.driver_inbox.push(DriverInput::FatalError(error));
+            } else if is_disk_full(&error) || error.kind() == io::ErrorKind::OutOfMemory {
+                let pause = NO_SPACE_REJECT_DELAY.min(accept.config.snapshot_stall / 2);
                 accept.host.clock().sleep(pause).await;
             }
             tx.abort();
@@ -128,19 +134,19 @@ pub(crate) async fn receive(
     }
 }
 
-async fn store(
-    accept: &Acceptor,
+async fn store_incoming_snapshot(
+    accept: &PeerAcceptor,
     from: u64,
     connection_id: u64,
     rx: &mut Receiver,
     tmp: &mut Option<String>,
-) -> io::Result<Input> {
+) -> io::Result<DriverInput> {
     let invalid = |why: &'static str| io::Error::new(io::ErrorKind::InvalidData, why);
     let clock = accept.host.clock();
     let stall = accept.config.snapshot_stall;
-    let announced = require_frame(clock.within(stall, rx.recv()).await)?;
-    let (envelope, len) =
-        decode_one(&announced).ok_or(invalid("missing or invalid snapshot announcement"))?;
+    let announced = require_frame(clock.timeout(stall, rx.recv()).await)?;
+    let (envelope, len) = decode_announcement(&announced)
+        .ok_or(invalid("missing or invalid snapshot announcement"))?;
     let is_snapshot = envelope.message.get_msg_type() == MessageType::MsgSnapshot;
     let mark = decode_snapshot_position(envelope.message.get_snapshot());
     let Some(mark) = mark.filter(|_| is_snapshot && accept.is_correctly_addressed(from, &envelope))
@@ -148,36 +154,36 @@ async fn store(
         return Err(invalid("not a snapshot for this node"));
     };
     let disk = accept.host.disk();
-    if len > MAX_LEN {
+    if len > MAX_SNAPSHOT_BYTES {
         return Err(invalid("the snapshot exceeds the maximum size"));
     }
-    if len > disk.space().await? {
+    if len > disk.free_bytes().await? {
         return Err(io::ErrorKind::StorageFull.into());
     }
     let conf = envelope.message.get_snapshot().get_metadata().get_conf_state();
-    let mut verifier = StreamVerifier::new(envelope.group, mark, conf, len);
-    let target = path(envelope.group, mark.index);
+    let mut verifier = SnapshotStreamVerifier::new(envelope.group, mark, conf, len);
+    let target = snapshot_path(envelope.group, mark.index);
     let name = tmp.insert(format!("{target}.{connection_id}.recv")).clone();
     let file = disk.open(&name, OpenMode::Fresh).await?;
     let mut received = 0;
     while received < len {
-        let piece = require_frame(clock.within(stall, rx.recv()).await)?;
+        let piece = require_frame(clock.timeout(stall, rx.recv()).await)?;
         received += piece.len();
         if received > len {
             return Err(invalid("received more bytes than announced"));
         }
         verifier.push(&piece).map_err(|why| match why {
-            UNKNOWN_FORMAT => foreign(format!("the snapshot sent by n{from}")),
+            UNKNOWN_FORMAT_MESSAGE => unknown_format_error(format!("the snapshot sent by n{from}")),
             why => invalid(why),
         })?;
-        file.append(SNAPSHOT, piece).await?;
+        file.append(SNAPSHOT_IO_CLASS, piece).await?;
     }
     verifier.finish().map_err(invalid)?;
     accept.reserve_restore_memory(envelope.group, mark.index, len)?;
-    file.sync(SNAPSHOT).await?;
+    file.sync(SNAPSHOT_IO_CLASS).await?;
     disk.rename(&name, &target).await?;
     disk.sync_dir().await?;
-    Ok(Input::Message(envelope))
+    Ok(DriverInput::PeerMessage(envelope))
 }
 
 fn require_frame(frame: Option<io::Result<Option<Chunks>>>) -> io::Result<Chunks> {

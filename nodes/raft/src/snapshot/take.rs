@@ -17,113 +17,118 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use host::{Chunks, Class, Host, Memory, Mono, OpenMode, Reservation, Thread, Work, is_full};
+use host::{
+    Chunks, Host, IoClass, Memory, Mono, OpenMode, Reservation, Thread, Work, is_disk_full,
+};
 use raft::eraftpb::ConfState;
 use tokio::sync::Notify;
 
-use super::file::{Image, encode, path};
-use super::read::{SnapshotFile, chain_indices};
-use crate::apply::{Replica, SharedReplica};
-use crate::driver::Input;
+use super::file::{SnapshotImage, encode_snapshot_file, snapshot_path};
+use super::read::{SnapshotFile, snapshot_chain_indices};
+use crate::apply::{ReplicaState, SharedReplica};
+use crate::driver::DriverInput;
 use crate::event::RaftEvent;
 use crate::log::LogPosition;
 use crate::mailbox::Mailbox;
-use crate::plants::Plants;
-use crate::rope::Reader;
+use crate::plants::InjectedBugs;
+use crate::rope::RopeReader;
 
-const SNAPSHOT: Class = Class("snapshot");
+const SNAPSHOT_IO_CLASS: IoClass = IoClass("snapshot");
 /// Large files are written in chunks of this size, so that other writers can use the device in
 /// between.
-const CHUNK_BYTES: u64 = 4 << 20;
+const WRITE_CHUNK_BYTES: u64 = 4 << 20;
 /// The buffer size for a streamed snapshot, and the initial buffer size for a `whole` one.
-pub(crate) const BUFFER: u64 = 64 << 10;
+pub(crate) const SNAPSHOT_BUFFER_BYTES: u64 = 64 << 10;
 
 /// A request to the snapshot task.
 pub(crate) enum SnapshotJob {
     /// Take a snapshot of this group now.
     Take { group: u32 },
-    /// Remove the group's snapshots before index `before`.
-    Clean { group: u32, before: u64 },
+    /// Remove the group's snapshots before index `before_index`.
+    RemoveOld { group: u32, before_index: u64 },
 }
 
 /// A snapshot whose file is durable under its final name.
 #[derive(Debug)]
 pub(crate) struct CompletedSnapshot {
     pub(crate) group: u32,
-    pub(crate) mark: LogPosition,
-    /// The membership at `mark`.
+    pub(crate) position: LogPosition,
+    /// The membership at `position`.
     pub(crate) conf: ConfState,
-    pub(crate) bytes: u64,
-    pub(crate) started: Mono,
+    pub(crate) file_len: u64,
+    pub(crate) started_at: Mono,
     /// The time when serialisation finished, before anything was written.
-    pub(crate) serialized: Mono,
+    pub(crate) serialized_at: Mono,
 }
 
 /// The snapshot task.
 pub(crate) struct Snapshotter {
     pub(crate) host: Host,
-    pub(crate) plants: Plants,
+    pub(crate) injected_bugs: InjectedBugs,
     pub(crate) thread: Thread,
     /// Whether the image is built as one object before it is written.
-    pub(crate) whole: bool,
+    pub(crate) buffers_whole_image: bool,
     /// Whether new snapshots may be deltas (`incremental`), and whether any snapshot, new or on
-    /// disk, may be one (`chained`).
+    /// disk, may be one (`may_have_deltas`).
     pub(crate) incremental: bool,
-    pub(crate) chained: bool,
+    pub(crate) may_have_deltas: bool,
     /// Whether a full garbage collection follows each successful snapshot.
     pub(crate) gc_after_snapshot: bool,
     /// Notified whenever a snapshot is written or fails.
-    pub(crate) written: Arc<Notify>,
+    pub(crate) attempt_finished: Arc<Notify>,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
     pub(crate) jobs: Mailbox<SnapshotJob>,
-    pub(crate) inbox: Mailbox<Input>,
+    pub(crate) driver_inbox: Mailbox<DriverInput>,
 }
 
 impl Snapshotter {
     /// Processes jobs until the mailbox is closed.
     pub(crate) async fn run(self) {
         let mut batch = Vec::new();
-        while self.jobs.take(&mut batch).await {
+        while self.jobs.recv_all(&mut batch).await {
             for job in batch.drain(..) {
                 match job {
                     SnapshotJob::Take { group } => {
-                        let input = self.attempt(group).await;
-                        let _ = self.inbox.push(input);
+                        let input = self.take_and_report(group).await;
+                        let _ = self.driver_inbox.push(input);
                     }
-                    SnapshotJob::Clean { group, before } => self.clean(group, before).await,
+                    SnapshotJob::RemoveOld { group, before_index } => {
+                        self.remove_superseded(group, before_index).await
+                    }
                 }
             }
         }
     }
 
-    async fn attempt(&self, group: u32) -> Input {
-        let outcome = self.take(group).await;
+    async fn take_and_report(&self, group: u32) -> DriverInput {
+        let outcome = self.take_snapshot(group).await;
         if self.gc_after_snapshot && outcome.is_ok() {
             self.host.memory().collect().await;
         }
-        self.replicas[&group].lock().writing = false;
-        self.written.notify_one();
+        self.replicas[&group].lock().is_writing_snapshot = false;
+        self.attempt_finished.notify_one();
         match outcome {
-            Ok(taken) => Input::SnapshotTaken(taken),
+            Ok(taken) => DriverInput::SnapshotTaken(taken),
             Err(error) => {
-                self.host.emit(RaftEvent::SnapshotFailed { group, why: failure_code(&error) });
-                Input::SnapshotFailed { group }
+                self.host
+                    .emit(RaftEvent::SnapshotFailed { group, why: snapshot_failure_code(&error) });
+                DriverInput::SnapshotFailed { group }
             }
         }
     }
 
-    async fn take(&self, group: u32) -> io::Result<CompletedSnapshot> {
+    async fn take_snapshot(&self, group: u32) -> io::Result<CompletedSnapshot> {
         let replica = &self.replicas[&group];
-        let started = self.host.now();
+        let started_at = self.host.now();
         let (index, bytes, kind, is_delta) = {
             let replica = replica.lock();
-            let delta = self.delta(&replica);
+            let delta = self.next_delta(&replica);
             let is_delta = delta.is_some();
-            let bytes = delta.map_or_else(|| replica.machine.size(), |(_, d)| d.data().len());
-            (replica.position.index, bytes, replica.machine.serializing(), is_delta)
+            let bytes = delta.map_or_else(|| replica.state_machine.size(), |(_, d)| d.data().len());
+            (replica.applied_position.index, bytes, replica.state_machine.serializing(), is_delta)
         };
         self.host.emit(RaftEvent::SnapshotStarted { group, index, bytes });
-        let gathering = if is_delta { None } else { replica.lock().machine.gather() };
+        let gathering = if is_delta { None } else { replica.lock().state_machine.gather() };
         if let Some(gathering) = gathering {
             gathering.await?;
         }
@@ -131,83 +136,92 @@ impl Snapshotter {
         // Injected bug: capturing the state and index at different times gives a fuzzy snapshot,
         // which needs an idempotent log like ZooKeeper's. Here the index covers entries that the
         // state lacks.
-        let captured =
-            self.plants.snapshot_mark_too_late.then(|| replica.lock().machine.snapshot());
+        let captured = self
+            .injected_bugs
+            .snapshot_mark_too_late
+            .then(|| replica.lock().state_machine.snapshot());
         if captured.is_some() {
             self.host.disk().sync_dir().await?;
         }
         let capture = || {
             let replica = replica.lock();
-            let delta = if captured.is_none() { self.delta(&replica) } else { None };
-            let whole = || captured.unwrap_or_else(|| replica.machine.snapshot());
+            let delta = if captured.is_none() { self.next_delta(&replica) } else { None };
+            let whole = || captured.unwrap_or_else(|| replica.state_machine.snapshot());
             let (since, image) = delta.unwrap_or_else(|| (0, whole()));
-            let mark = replica.position;
-            let conf = replica.conf.clone();
-            (mark, since, encode(group, mark, &conf, (since, &image)), conf)
+            let mark = replica.applied_position;
+            let conf = replica.conf_state.clone();
+            (mark, since, encode_snapshot_file(group, mark, &conf, (since, &image)), conf)
         };
-        let (mark, since, rope, conf) = self.thread.run(work, capture).await;
-        let bytes = rope.len();
-        let serialized = self.host.now();
-        let _image = self.reserve_buffer(bytes)?;
-        let target = path(group, mark.index);
+        let (position, since, rope, conf) = self.thread.run(work, capture).await;
+        let file_len = rope.len();
+        let serialized_at = self.host.now();
+        let _image = self.reserve_buffer(file_len)?;
+        let target = snapshot_path(group, position.index);
         let tmp = format!("{target}.tmp");
-        if let Err(error) = self.store(&rope, &tmp, &target).await {
+        if let Err(error) = self.write_atomically(&rope, &tmp, &target).await {
             let _ = self.host.disk().remove(&tmp).await;
             return Err(error);
         }
-        replica.lock().record_snapshot_file(since, SnapshotFile { index: mark.index, bytes });
-        Ok(CompletedSnapshot { group, mark, conf, bytes, started, serialized })
+        replica
+            .lock()
+            .record_snapshot_file(since, SnapshotFile { last_index: position.index, file_len });
+        Ok(CompletedSnapshot { group, position, conf, file_len, started_at, serialized_at })
     }
 
     /// Returns the index of the newest snapshot and the changes since then, or `None` if the next
     /// snapshot must be full.
-    fn delta(&self, replica: &Replica) -> Option<(u64, Image)> {
-        let (base, deltas) = replica.links.split_first().filter(|_| self.incremental)?;
-        let since = deltas.last().unwrap_or(base).index;
-        let deltas_exceed_base = deltas.iter().map(|link| link.bytes).sum::<u64>() > base.bytes;
-        if deltas_exceed_base || since >= replica.position.index {
+    fn next_delta(&self, replica: &ReplicaState) -> Option<(u64, SnapshotImage)> {
+        let (base, deltas) = replica.snapshot_files.split_first().filter(|_| self.incremental)?;
+        let since = deltas.last().unwrap_or(base).last_index;
+        let deltas_exceed_base =
+            deltas.iter().map(|link| link.file_len).sum::<u64>() > base.file_len;
+        if deltas_exceed_base || since >= replica.applied_position.index {
             return None;
         }
-        Some((since, replica.machine.delta(since)?))
+        Some((since, replica.state_machine.delta(since)?))
     }
 
     /// Reserves the memory needed to write an image of `bytes` bytes.
     fn reserve_buffer(&self, bytes: u64) -> io::Result<Reservation> {
         let memory = self.host.memory();
-        if self.whole { reserve_whole_image(&memory, bytes) } else { memory.claim(IMAGE, BUFFER) }
+        if self.buffers_whole_image {
+            reserve_whole_image(&memory, bytes)
+        } else {
+            memory.reserve(IMAGE_RESERVATION_NAME, SNAPSHOT_BUFFER_BYTES)
+        }
     }
 
     /// Writes and fsyncs `tmp`, renames it to `target` and fsyncs the directory.
-    async fn store(&self, rope: &Chunks, tmp: &str, target: &str) -> io::Result<()> {
+    async fn write_atomically(&self, rope: &Chunks, tmp: &str, target: &str) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open(tmp, OpenMode::Fresh).await?;
-        let mut reader = Reader::new(rope);
+        let mut reader = RopeReader::new(rope);
         while reader.left() > 0 {
             let piece = reader
-                .rope(CHUNK_BYTES.min(reader.left()))
+                .take_rope(WRITE_CHUNK_BYTES.min(reader.left()))
                 .expect("bounded by the remaining length");
-            file.append(SNAPSHOT, piece).await?;
+            file.append(SNAPSHOT_IO_CLASS, piece).await?;
         }
-        if !self.plants.compact_before_snapshot_durable {
-            file.sync(SNAPSHOT).await?;
+        if !self.injected_bugs.compact_before_snapshot_durable {
+            file.sync(SNAPSHOT_IO_CLASS).await?;
         }
         disk.rename(tmp, target).await?;
         disk.sync_dir().await
     }
 
     /// Removes superseded files. If a removal fails, the next boot removes the file.
-    async fn clean(&self, group: u32, before: u64) {
+    async fn remove_superseded(&self, group: u32, before: u64) {
         let disk = self.host.disk();
-        let mut oldest = path(group, before);
+        let mut oldest = snapshot_path(group, before);
         let prefix = format!("snap/{group}-");
         let names = disk.list(&prefix).await.unwrap_or_default();
-        if self.chained && !self.plants.delta_base_forgotten {
+        if self.may_have_deltas && !self.injected_bugs.delta_base_forgotten {
             // The oldest retained snapshot may be based on earlier ones.
             let oldest_retained = names.iter().find(|n| **n >= oldest && !n.contains('.'));
             let index = oldest_retained.and_then(|n| n.strip_prefix(&prefix)?.parse().ok());
             let Some(index) = index else { return };
-            let Ok(chain) = chain_indices(&disk, group, index).await else { return };
-            oldest = path(group, chain[0]);
+            let Ok(chain) = snapshot_chain_indices(&disk, group, index).await else { return };
+            oldest = snapshot_path(group, chain[0]);
         }
         for name in names.iter().filter(|n| **n < oldest && !n.contains('.')) {
             let _ = disk.remove(name).await;
@@ -216,23 +230,23 @@ impl Snapshotter {
 }
 
 /// The name of the memory reservations for snapshot images.
-const IMAGE: &str = "snapshot_image";
+const IMAGE_RESERVATION_NAME: &str = "snapshot_image";
 
 /// Reserves memory for an image built as one object, including the intermediate buffers.
 fn reserve_whole_image(memory: &Memory, bytes: u64) -> io::Result<Reservation> {
-    let mut buffer = memory.claim(IMAGE, BUFFER)?;
+    let mut buffer = memory.reserve(IMAGE_RESERVATION_NAME, SNAPSHOT_BUFFER_BYTES)?;
     while buffer.bytes() < bytes {
         // The old buffer is freed only after the new one is allocated.
-        buffer = memory.claim(IMAGE, buffer.bytes() * 2)?;
+        buffer = memory.reserve(IMAGE_RESERVATION_NAME, buffer.bytes() * 2)?;
     }
-    memory.claim(IMAGE, bytes)
+    memory.reserve(IMAGE_RESERVATION_NAME, bytes)
 }
 
 /// Maps an error to the `why` code of the `SnapshotFailed` event.
-fn failure_code(error: &io::Error) -> u64 {
+fn snapshot_failure_code(error: &io::Error) -> u64 {
     match error.kind() {
         io::ErrorKind::OutOfMemory => 1,
-        _ if is_full(error) => 2,
+        _ if is_disk_full(error) => 2,
         _ => 0,
     }
 }
@@ -241,21 +255,21 @@ fn failure_code(error: &io::Error) -> u64 {
 mod tests {
     use super::*;
     use crate::apply::StateMachine;
-    use crate::snapshot::read::read;
+    use crate::snapshot::read::load_snapshot;
     use bytes::Bytes;
     use host::Mutex;
     use proptest::prelude::*;
     use std::sync::Arc;
     use test_machine::{TestMachine, poll_once};
 
-    struct ConstantState;
+    struct ConstantStateMachine;
 
-    impl StateMachine for ConstantState {
+    impl StateMachine for ConstantStateMachine {
         fn apply(&mut self, _: u64, _: u64, _: &Bytes, _: &Bytes) -> Bytes {
             Bytes::new()
         }
-        fn snapshot(&self) -> Image {
-            let mut image = Image::new();
+        fn snapshot(&self) -> SnapshotImage {
+            let mut image = SnapshotImage::new();
             image.push(vec![5; 1000].into());
             image
         }
@@ -270,24 +284,24 @@ mod tests {
         }
     }
 
-    fn snapshotter(machine: &TestMachine) -> Snapshotter {
-        let host = machine.host();
-        let mark = LogPosition { index: 7, term: 1, chain: 3 };
+    fn test_snapshotter(machine: &TestMachine) -> Snapshotter {
+        let host = machine.boot();
+        let mark = LogPosition { index: 7, term: 1, chain_hash: 3 };
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-        let mut replica = Replica::new(Box::new(ConstantState), mark, conf, 100);
+        let mut replica = ReplicaState::new(Box::new(ConstantStateMachine), mark, conf, 100);
         assert!(replica.begin_snapshot() && !replica.begin_snapshot());
         Snapshotter {
-            whole: false,
+            buffers_whole_image: false,
             incremental: false,
-            chained: false,
+            may_have_deltas: false,
             gc_after_snapshot: false,
-            written: Arc::default(),
-            plants: Plants::default(),
+            attempt_finished: Arc::default(),
+            injected_bugs: InjectedBugs::default(),
             thread: host.thread("snapshot"),
             host,
             replicas: BTreeMap::from([(1, Arc::new(Mutex::new(replica)))]),
             jobs: Mailbox::new(),
-            inbox: Mailbox::new(),
+            driver_inbox: Mailbox::new(),
         }
     }
 
@@ -295,15 +309,15 @@ mod tests {
     fn completed_snapshot_survives_power_loss() {
         let mut taken = 0;
         for budget in 0..12 {
-            let machine = TestMachine::new().with_budget(budget);
-            if poll_once(snapshotter(&machine).take(1)).is_some() {
+            let machine = TestMachine::new().with_disk_op_budget(budget);
+            if poll_once(test_snapshotter(&machine).take_snapshot(1)).is_some() {
                 taken += 1;
                 let file = machine
-                    .after(true)
+                    .after_crash(true)
                     .files()
-                    .remove(&path(1, 7))
+                    .remove(&snapshot_path(1, 7))
                     .expect("the file has its final name");
-                assert!(crate::snapshot::file::decode(&Chunks::from(file)).is_ok());
+                assert!(crate::snapshot::file::decode_snapshot_file(&Chunks::from(file)).is_ok());
             }
         }
         assert!(taken > 0);
@@ -311,14 +325,14 @@ mod tests {
 
     #[test]
     fn full_disk_leaves_no_file_and_snapshot_is_retried_soon() {
-        let machine = TestMachine::new().with_room(900, 0);
-        let snapshotter = snapshotter(&machine);
-        let error = poll_once(snapshotter.take(1)).unwrap().unwrap_err();
+        let machine = TestMachine::new().with_free_space(900, 0);
+        let snapshotter = test_snapshotter(&machine);
+        let error = poll_once(snapshotter.take_snapshot(1)).unwrap().unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
         assert!(machine.files().is_empty());
         let mut replica = snapshotter.replicas[&1].lock();
         replica.schedule_snapshot_retry(50);
-        assert_eq!((replica.snapshotting, replica.next_snapshot), (false, 12));
+        assert_eq!((replica.is_snapshotting, replica.next_snapshot_index), (false, 12));
     }
 
     #[test]
@@ -326,18 +340,19 @@ mod tests {
         let claimed = |machine: &TestMachine| machine.memory_used();
         let bytes = 300_000;
         let machine = TestMachine::new();
-        let mut snapshotter = snapshotter(&machine);
+        let mut snapshotter = test_snapshotter(&machine);
         drop(snapshotter.reserve_buffer(bytes).unwrap());
-        assert_eq!(claimed(&machine), (0, BUFFER, 0));
-        snapshotter.whole = true;
+        assert_eq!(claimed(&machine), (0, SNAPSHOT_BUFFER_BYTES, 0));
+        snapshotter.buffers_whole_image = true;
         let image = snapshotter.reserve_buffer(bytes).unwrap();
         // Buffers of 64, 128, 256 and 512 KiB. The last coexists with its predecessor, then with
         // the image.
         assert_eq!(claimed(&machine), (bytes, (512 << 10) + bytes, 0));
         drop(image);
-        for (largest, fits) in [(BUFFER, false), (bytes, false), (512 << 10, true)] {
-            let machine = TestMachine::new().with_largest(largest);
-            let snapshotter = Snapshotter { whole: true, ..self::snapshotter(&machine) };
+        for (largest, fits) in [(SNAPSHOT_BUFFER_BYTES, false), (bytes, false), (512 << 10, true)] {
+            let machine = TestMachine::new().with_max_allocation(largest);
+            let snapshotter =
+                Snapshotter { buffers_whole_image: true, ..self::test_snapshotter(&machine) };
             assert_eq!(snapshotter.reserve_buffer(bytes).is_ok(), fits, "{largest}");
             assert_eq!(claimed(&machine).0, 0, "all memory is released");
         }
@@ -345,13 +360,21 @@ mod tests {
 
     #[test]
     fn snapshot_reports_out_of_memory_and_gc_follows_success() {
-        for (largest, last_event) in [(BUFFER - 1, "snapshot_failed"), (BUFFER, "snapshot_started")]
-        {
-            let machine = TestMachine::new().with_largest(largest);
-            let snapshotter =
-                Snapshotter { whole: true, gc_after_snapshot: true, ..snapshotter(&machine) };
-            let input = poll_once(snapshotter.attempt(1)).unwrap();
-            assert_eq!(matches!(input, Input::SnapshotTaken(_)), largest == BUFFER);
+        for (largest, last_event) in [
+            (SNAPSHOT_BUFFER_BYTES - 1, "snapshot_failed"),
+            (SNAPSHOT_BUFFER_BYTES, "snapshot_started"),
+        ] {
+            let machine = TestMachine::new().with_max_allocation(largest);
+            let snapshotter = Snapshotter {
+                buffers_whole_image: true,
+                gc_after_snapshot: true,
+                ..test_snapshotter(&machine)
+            };
+            let input = poll_once(snapshotter.take_and_report(1)).unwrap();
+            assert_eq!(
+                matches!(input, DriverInput::SnapshotTaken(_)),
+                largest == SNAPSHOT_BUFFER_BYTES
+            );
             assert_eq!(
                 machine.files().len() as u64,
                 machine.memory_used().2,
@@ -361,17 +384,17 @@ mod tests {
                 (machine.memory_used().0, machine.event_names().pop().unwrap().as_str()),
                 (0, last_event)
             );
-            assert!(!snapshotter.replicas[&1].lock().writing);
+            assert!(!snapshotter.replicas[&1].lock().is_writing_snapshot);
         }
     }
 
     /// A state machine that maps each key to its last index and value. Keys are never removed.
     #[derive(Clone, Default)]
-    struct Keys(Arc<Mutex<BTreeMap<u8, (u64, u8)>>>);
+    struct KeyValueStateMachine(Arc<Mutex<BTreeMap<u8, (u64, u8)>>>);
 
-    impl Keys {
-        fn image(&self, since: u64) -> Image {
-            let mut image = Image::new();
+    impl KeyValueStateMachine {
+        fn image_since(&self, since: u64) -> SnapshotImage {
+            let mut image = SnapshotImage::new();
             let keys = self.0.lock();
             for (key, (at, value)) in keys.iter().filter(|(_, (at, _))| *at > since) {
                 image.push([&[*key, *value], &at.to_le_bytes()[..]].concat().into());
@@ -380,20 +403,20 @@ mod tests {
         }
     }
 
-    impl StateMachine for Keys {
+    impl StateMachine for KeyValueStateMachine {
         fn apply(&mut self, index: u64, _: u64, key: &Bytes, value: &Bytes) -> Bytes {
             self.0.lock().insert(key[0], (index, value[0]));
             Bytes::new()
         }
-        fn snapshot(&self) -> Image {
-            self.image(0)
+        fn snapshot(&self) -> SnapshotImage {
+            self.image_since(0)
         }
         fn restore(&mut self, image: Chunks) -> io::Result<()> {
             self.0.lock().clear();
             self.patch(image)
         }
-        fn delta(&self, since: u64) -> Option<Image> {
-            Some(self.image(since))
+        fn delta(&self, since: u64) -> Option<SnapshotImage> {
+            Some(self.image_since(since))
         }
         fn patch(&mut self, delta: Chunks) -> io::Result<()> {
             for item in delta.to_bytes().chunks(10) {
@@ -406,16 +429,18 @@ mod tests {
             0
         }
         fn size(&self) -> u64 {
-            self.image(0).data().len()
+            self.image_since(0).data().len()
         }
     }
 
-    fn incremental_snapshotter(machine: &TestMachine) -> (Snapshotter, Keys) {
-        let keys = Keys::default();
-        let snapshotter = Snapshotter { incremental: true, chained: true, ..snapshotter(machine) };
+    fn incremental_snapshotter(machine: &TestMachine) -> (Snapshotter, KeyValueStateMachine) {
+        let keys = KeyValueStateMachine::default();
+        let snapshotter =
+            Snapshotter { incremental: true, may_have_deltas: true, ..test_snapshotter(machine) };
         {
             let mut replica = snapshotter.replicas[&1].lock();
-            (replica.machine, replica.position) = (Box::new(keys.clone()), LogPosition::START);
+            (replica.state_machine, replica.applied_position) =
+                (Box::new(keys.clone()), LogPosition::START);
         }
         (snapshotter, keys)
     }
@@ -429,17 +454,20 @@ mod tests {
         {
             let mut replica = snapshotter.replicas[&1].lock();
             for key in keys {
-                let index = replica.position.index + 1;
-                replica.machine.apply(index, 1, &vec![*key].into(), &vec![value].into());
-                replica.position = LogPosition { index, term: 1, chain: index };
+                let index = replica.applied_position.index + 1;
+                replica.state_machine.apply(index, 1, &vec![*key].into(), &vec![value].into());
+                replica.applied_position = LogPosition { index, term: 1, chain_hash: index };
             }
         }
-        poll_once(snapshotter.take(1)).map(|taken| taken.unwrap().mark)
+        poll_once(snapshotter.take_snapshot(1)).map(|taken| taken.unwrap().position)
     }
 
-    fn load_state(machine: &TestMachine, mark: LogPosition) -> io::Result<BTreeMap<u8, (u64, u8)>> {
-        let mut keys = Keys::default();
-        poll_once(read(&machine.host(), 1, mark))
+    fn load_snapshot_state(
+        machine: &TestMachine,
+        mark: LogPosition,
+    ) -> io::Result<BTreeMap<u8, (u64, u8)>> {
+        let mut keys = KeyValueStateMachine::default();
+        poll_once(load_snapshot(&machine.boot(), 1, mark))
             .expect("completes without blocking")?
             .restore(&mut keys)?;
         Ok(keys.0.lock().clone())
@@ -455,8 +483,8 @@ mod tests {
             let mark =
                 apply_and_snapshot(&snapshotter, if value == 0 { &all } else { &all[..6] }, value)
                     .unwrap();
-            assert_eq!(load_state(&machine, mark).unwrap(), *keys.0.lock());
-            poll_once(snapshotter.clean(1, mark.index)).unwrap();
+            assert_eq!(load_snapshot_state(&machine, mark).unwrap(), *keys.0.lock());
+            poll_once(snapshotter.remove_superseded(1, mark.index)).unwrap();
             files.push(machine.files().len());
         }
         // The full snapshot is 704 bytes, and each delta 164.
@@ -470,17 +498,20 @@ mod tests {
         let marks =
             [0, 1, 2].map(|value| apply_and_snapshot(&snapshotter, &[value, 9], value).unwrap());
         assert_eq!(machine.files().len(), 3);
-        assert!(load_state(&machine, marks[2]).is_ok());
-        let wrong = LogPosition { chain: 77, ..marks[2] };
-        assert_eq!(load_state(&machine, wrong).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert!(load_snapshot_state(&machine, marks[2]).is_ok());
+        let wrong = LogPosition { chain_hash: 77, ..marks[2] };
+        assert_eq!(
+            load_snapshot_state(&machine, wrong).unwrap_err().kind(),
+            io::ErrorKind::InvalidData
+        );
         for (name, bytes) in machine.files() {
             for damage in [Some(bytes.len() - 1), Some(bytes.len() / 2), None] {
-                let machine = machine.after(false);
+                let machine = machine.after_crash(false);
                 match damage {
-                    Some(len) => machine.put(&name, &bytes[..len]),
-                    None => drop(poll_once(machine.host().disk().remove(&name)).unwrap()),
+                    Some(len) => machine.create_durable_file(&name, &bytes[..len]),
+                    None => drop(poll_once(machine.boot().disk().remove(&name)).unwrap()),
                 }
-                let error = load_state(&machine, marks[2]).unwrap_err();
+                let error = load_snapshot_state(&machine, marks[2]).unwrap_err();
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{name}: {error}");
             }
         }
@@ -493,18 +524,18 @@ mod tests {
             budget in 0u64..120,
             power_loss in any::<bool>(),
         ) {
-            let machine = TestMachine::new().with_budget(budget);
+            let machine = TestMachine::new().with_disk_op_budget(budget);
             let (snapshotter, keys) = incremental_snapshotter(&machine);
             let mut marked = None;
             for (round, value) in rounds {
                 let Some(mark) = self::apply_and_snapshot(&snapshotter, &round, value) else { break };
                 marked = Some((mark, keys.0.lock().clone()));
-                if poll_once(snapshotter.clean(1, mark.index)).is_none() {
+                if poll_once(snapshotter.remove_superseded(1, mark.index)).is_none() {
                     break;
                 }
             }
             if let Some((mark, state)) = marked {
-                prop_assert_eq!(load_state(&machine.after(power_loss), mark).unwrap(), state);
+                prop_assert_eq!(load_snapshot_state(&machine.after_crash(power_loss), mark).unwrap(), state);
             }
         }
     }

@@ -11,14 +11,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Chunks, Class, Conn, Host, Listener, Mutex, Receiver, Sender, Task, Thread};
+use host::{Chunks, Conn, Host, IoClass, Listener, Mutex, Receiver, Sender, Task, Thread};
 use raft::eraftpb::MessageType;
 
-use super::codec::{ChecksumMode, Envelope, InvalidFrame, decode};
-use super::{Purpose, read_hello};
+use super::codec::{ChecksumMode, GroupMessage, InvalidFrame, decode_frame};
+use super::{ConnectionPurpose, decode_hello};
 use crate::apply::{SharedReplica, reserve_restore_memory};
-use crate::config::{Config, SnapshotForm};
-use crate::driver::Input;
+use crate::config::{Config, SnapshotBuffering};
+use crate::driver::DriverInput;
 use crate::event::RaftEvent;
 use crate::mailbox::Mailbox;
 use crate::snapshot::stream;
@@ -26,41 +26,42 @@ use crate::snapshot::stream;
 /// How long to wait for the hello on a new connection.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed accept.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The shared state of the receiving side.
-pub(crate) struct Acceptor {
+pub(crate) struct PeerAcceptor {
     pub(crate) host: Host,
     pub(crate) thread: Thread,
     pub(crate) me: u64,
-    pub(crate) cluster: u64,
+    pub(crate) cluster_hash: u64,
     /// Ids of the peers that may send.
-    pub(crate) peers: Vec<u64>,
+    pub(crate) peer_ids: Vec<u64>,
     /// The ids of all groups, sorted.
-    pub(crate) groups: Vec<u32>,
+    pub(crate) group_ids: Vec<u32>,
     /// Whether frame checksums are verified.
-    pub(crate) checksums: ChecksumMode,
+    pub(crate) checksum_mode: ChecksumMode,
     pub(crate) config: Config,
     pub(crate) replicas: BTreeMap<u32, SharedReplica>,
-    pub(crate) inbox: Mailbox<Input>,
+    pub(crate) driver_inbox: Mailbox<DriverInput>,
     /// The tasks of open connections by connection id. They are cancelled at shutdown.
-    pub(crate) connections: Mutex<BTreeMap<u64, Task>>,
+    pub(crate) connection_tasks: Mutex<BTreeMap<u64, Task>>,
     /// Maps each peer id to the id of its current message connection.
-    pub(crate) current: Mutex<BTreeMap<u64, u64>>,
+    pub(crate) current_connection_ids: Mutex<BTreeMap<u64, u64>>,
 }
 
-impl Acceptor {
+impl PeerAcceptor {
     /// Makes this the peer's current connection and closes the previous one. Returns `false` if the
     /// peer already has a newer connection.
-    fn make_current(&self, from: u64, connection_id: u64) -> bool {
-        let mut current = self.current.lock();
+    fn set_current_connection(&self, from: u64, connection_id: u64) -> bool {
+        let mut current = self.current_connection_ids.lock();
         let previous = current.get(&from).copied();
         if previous.is_some_and(|previous| previous > connection_id) {
             return false;
         }
         current.insert(from, connection_id);
         drop(current);
-        if let Some(task) = previous.and_then(|previous| self.connections.lock().remove(&previous))
+        if let Some(task) =
+            previous.and_then(|previous| self.connection_tasks.lock().remove(&previous))
         {
             task.cancel();
         }
@@ -74,7 +75,7 @@ impl Acceptor {
         index: u64,
         bytes: u64,
     ) -> io::Result<()> {
-        if self.config.restore_form == SnapshotForm::Whole {
+        if self.config.restore_form == SnapshotBuffering::Whole {
             let claim = reserve_restore_memory(&self.host, (group, index), bytes)?;
             self.replicas[&group].lock().restore_memory = Some(claim);
         }
@@ -83,12 +84,12 @@ impl Acceptor {
 
     /// Closes all connections.
     pub(crate) fn close_all(&self) {
-        let tasks = std::mem::take(&mut *self.connections.lock());
+        let tasks = std::mem::take(&mut *self.connection_tasks.lock());
         tasks.into_values().for_each(Task::cancel);
     }
 
     /// Whether a correct peer could send this message on a message connection.
-    fn accepts(&self, from: u64, envelope: &Envelope) -> bool {
+    fn is_valid_peer_message(&self, from: u64, envelope: &GroupMessage) -> bool {
         use MessageType::*;
         let message = &envelope.message;
         let expected = matches!(
@@ -107,55 +108,55 @@ impl Acceptor {
     }
 
     /// Whether the message is from peer `from`, to this node, and for an existing group.
-    pub(crate) fn is_correctly_addressed(&self, from: u64, envelope: &Envelope) -> bool {
+    pub(crate) fn is_correctly_addressed(&self, from: u64, envelope: &GroupMessage) -> bool {
         let message = &envelope.message;
         message.from == from
             && message.to == self.me
             && message.term > 0
-            && self.groups.binary_search(&envelope.group).is_ok()
+            && self.group_ids.binary_search(&envelope.group).is_ok()
     }
 }
 
 /// Accepts connections until cancelled.
-pub(crate) async fn run(acceptor: Arc<Acceptor>, listener: Listener) {
+pub(crate) async fn accept_loop(acceptor: Arc<PeerAcceptor>, listener: Listener) {
     let mut count = 0u64;
     loop {
         match listener.accept().await {
             Ok(conn) => {
                 count += 1;
-                let task = serve(acceptor.clone(), conn, count);
+                let task = serve_connection(acceptor.clone(), conn, count);
                 let task = acceptor.thread.spawn("raft_receive", task);
-                acceptor.connections.lock().insert(count, task);
+                acceptor.connection_tasks.lock().insert(count, task);
             }
-            Err(_) => acceptor.host.clock().sleep(ACCEPT_PAUSE).await,
+            Err(_) => acceptor.host.clock().sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }
 
-async fn serve(acceptor: Arc<Acceptor>, conn: Conn, connection_id: u64) {
+async fn serve_connection(acceptor: Arc<PeerAcceptor>, conn: Conn, connection_id: u64) {
     let (tx, mut rx) = conn.split();
-    let first = acceptor.host.clock().within(HELLO_TIMEOUT, rx.recv()).await;
+    let first = acceptor.host.clock().timeout(HELLO_TIMEOUT, rx.recv()).await;
     let hello = match first {
-        Some(Ok(Some(frame))) => read_hello(&frame, acceptor.cluster),
+        Some(Ok(Some(frame))) => decode_hello(&frame, acceptor.cluster_hash),
         _ => None,
     };
-    match hello.filter(|(_, from)| acceptor.peers.contains(from)) {
-        Some((Purpose::Snapshot, from)) => {
-            stream::receive(&acceptor, from, connection_id, tx, rx).await
+    match hello.filter(|(_, from)| acceptor.peer_ids.contains(from)) {
+        Some((ConnectionPurpose::Snapshot, from)) => {
+            stream::receive_snapshot(&acceptor, from, connection_id, tx, rx).await
         }
-        Some((_, from)) if !acceptor.make_current(from, connection_id) => tx.abort(),
+        Some((_, from)) if !acceptor.set_current_connection(from, connection_id) => tx.abort(),
         Some((purpose, from)) => {
-            receive(&acceptor, purpose, from, tx, rx).await;
-            acceptor.current.lock().retain(|_, current| *current != connection_id);
+            receive_messages(&acceptor, purpose, from, tx, rx).await;
+            acceptor.current_connection_ids.lock().retain(|_, current| *current != connection_id);
         }
         None => tx.abort(),
     }
-    acceptor.connections.lock().remove(&connection_id);
+    acceptor.connection_tasks.lock().remove(&connection_id);
 }
 
-async fn receive(
-    acceptor: &Acceptor,
-    purpose: Purpose,
+async fn receive_messages(
+    acceptor: &PeerAcceptor,
+    purpose: ConnectionPurpose,
     from: u64,
     mut tx: Sender,
     mut rx: Receiver,
@@ -170,20 +171,20 @@ async fn receive(
             return;
         }
         let (seq, frame) = match purpose {
-            Purpose::Request if frame.len() > 8 => {
+            ConnectionPurpose::RequestResponse if frame.len() > 8 => {
                 (Some(frame.slice(0, 8)), frame.slice(8, frame.len() - 8))
             }
             _ => (None, frame),
         };
-        if decode_frame(acceptor, from, &frame, &mut inputs).is_err() {
+        if decode_peer_inputs(acceptor, from, &frame, &mut inputs).is_err() {
             tx.abort();
             return;
         }
-        if !acceptor.inbox.push_all(&mut inputs) {
+        if !acceptor.driver_inbox.push_all(&mut inputs) {
             return;
         }
         if let Some(seq) = seq
-            && tx.send(Class("answer"), seq).await.is_err()
+            && tx.send(IoClass("answer"), seq).await.is_err()
         {
             return;
         }
@@ -191,16 +192,16 @@ async fn receive(
 }
 
 /// Decodes a frame into `inputs`. If any message is invalid, discards them all.
-fn decode_frame(
-    acceptor: &Acceptor,
+fn decode_peer_inputs(
+    acceptor: &PeerAcceptor,
     from: u64,
     frame: &Chunks,
-    inputs: &mut Vec<Input>,
+    inputs: &mut Vec<DriverInput>,
 ) -> Result<(), InvalidFrame> {
     let mut all_valid = true;
-    let outcome = decode(frame, acceptor.checksums, |envelope| {
-        all_valid &= acceptor.accepts(from, &envelope);
-        inputs.push(Input::Message(envelope));
+    let outcome = decode_frame(frame, acceptor.checksum_mode, |envelope| {
+        all_valid &= acceptor.is_valid_peer_message(from, &envelope);
+        inputs.push(DriverInput::PeerMessage(envelope));
     });
     let outcome =
         outcome.and(if all_valid { Ok(()) } else { Err(InvalidFrame("not for this node")) });
@@ -213,25 +214,25 @@ fn decode_frame(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::codec::encode;
+    use crate::transport::codec::encode_frame;
     use host::unit::Size;
     use raft::eraftpb::Message;
     use test_machine::{TestMachine, poll_once};
 
-    fn acceptor(host: &Host, body_limit: u64) -> Acceptor {
-        Acceptor {
+    fn test_acceptor(host: &Host, body_limit: u64) -> PeerAcceptor {
+        PeerAcceptor {
             host: host.clone(),
             thread: host.thread("raft"),
             me: 1,
-            cluster: 7,
-            peers: vec![2],
-            groups: vec![1],
-            checksums: ChecksumMode::Verify,
+            cluster_hash: 7,
+            peer_ids: vec![2],
+            group_ids: vec![1],
+            checksum_mode: ChecksumMode::Verify,
             config: Config { body_limit: Size(body_limit), ..Config::default() },
             replicas: BTreeMap::new(),
-            inbox: Mailbox::new(),
-            connections: Mutex::default(),
-            current: Mutex::default(),
+            driver_inbox: Mailbox::new(),
+            connection_tasks: Mutex::default(),
+            current_connection_ids: Mutex::default(),
         }
     }
 
@@ -239,19 +240,25 @@ mod tests {
     fn oversized_frame_closes_connection_without_being_decoded() {
         let mut message = Message { from: 2, to: 1, term: 1, ..Message::default() };
         message.set_msg_type(MessageType::MsgHeartbeat);
-        let mut once = Some(Envelope { group: 1, message }).into_iter();
-        let frame = encode(&mut once, |_| true).data;
+        let mut once = Some(GroupMessage { group: 1, message }).into_iter();
+        let frame = encode_frame(&mut once, |_| true).data;
         let len = frame.len();
         for (limit, taken) in [(0, 2), (len - 1, 0), (len, 2), (len + 1, 2)] {
             let machine = TestMachine::new();
-            machine.receives(&[&frame, &frame]);
-            let acceptor = acceptor(&machine.host(), limit);
-            let net = machine.host().net();
+            machine.queue_incoming(&[&frame, &frame]);
+            let acceptor = test_acceptor(&machine.boot(), limit);
+            let net = machine.boot().net();
             let addr = host::Addr("n2".to_string());
-            let conn = poll_once(net.dial(&addr, Duration::ZERO, host::Style::Stream));
+            let conn = poll_once(net.dial(&addr, Duration::ZERO, host::DeliveryMode::Stream));
             let (tx, rx) = conn.expect("completes without blocking").expect("connected").split();
-            let ended = poll_once(receive(&acceptor, Purpose::Stream, 2, tx, rx)).is_some();
-            assert_eq!((ended, acceptor.inbox.take_now().len()), (taken == 0, taken), "{limit}");
+            let ended =
+                poll_once(receive_messages(&acceptor, ConnectionPurpose::MessageStream, 2, tx, rx))
+                    .is_some();
+            assert_eq!(
+                (ended, acceptor.driver_inbox.try_recv_all().len()),
+                (taken == 0, taken),
+                "{limit}"
+            );
             let expected_events: &[&str] =
                 if taken == 0 { &["body_refused", "aborted"] } else { &[] };
             assert_eq!(machine.event_names(), expected_events);

@@ -12,20 +12,20 @@
 //! boot.
 
 use bytes::{BufMut, BytesMut};
-use host::{Chunks, Class};
+use host::{Chunks, IoClass};
 use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::proto;
 use crate::chain::{CRC_PREFIX_LEN, body_crc};
-use crate::members::{decode_change, is_change};
-use crate::rope::{Numbers, Reader};
-use crate::wal::codec::MAX_CONTEXT;
+use crate::members::{decode_change, is_conf_change};
+use crate::rope::{LittleEndianReader, RopeReader};
+use crate::wal::codec::MAX_RECORD_CONTEXT_LEN;
 
 /// The maximum size of an entry body, both proposed and received.
-pub(crate) const MAX_BODY: usize = 32 << 20;
-const MAX_MESSAGES: u32 = 65_536;
+pub(crate) const MAX_ENTRY_BODY_BYTES: usize = 32 << 20;
+const MAX_MESSAGES_PER_FRAME: u32 = 65_536;
 /// Length, count and crc32.
-const PREFIX_LEN: usize = 12;
+const FRAME_PREFIX_LEN: usize = 12;
 
 /// Whether the checksums of a received frame are verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,61 +38,61 @@ pub(crate) enum ChecksumMode {
 
 /// A Raft message with its group id.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Envelope {
+pub(crate) struct GroupMessage {
     pub(crate) group: u32,
     pub(crate) message: Message,
 }
 
 /// Returns the size of a message's entries, as counted by flow control.
-pub(crate) fn body_bytes(message: &Message) -> u64 {
+pub(crate) fn message_entry_bytes(message: &Message) -> u64 {
     message.entries.iter().map(crate::log::entry_size).sum()
 }
 
 /// A frame to send.
-pub(crate) struct Frame {
-    pub(crate) class: Class,
+pub(crate) struct OutgoingFrame {
+    pub(crate) traffic_class: IoClass,
     pub(crate) data: Chunks,
 }
 
 /// Encodes messages into one frame for as long as `has_room` accepts the size so far. Takes at
 /// least one message.
-pub(crate) fn encode(
-    messages: &mut impl Iterator<Item = Envelope>,
+pub(crate) fn encode_frame(
+    messages: &mut impl Iterator<Item = GroupMessage>,
     has_room: impl Fn(u64) -> bool,
-) -> Frame {
+) -> OutgoingFrame {
     let mut flat = Vec::with_capacity(128);
-    flat.put_bytes(0, PREFIX_LEN);
+    flat.put_bytes(0, FRAME_PREFIX_LEN);
     let mut bodies = Vec::new();
     let mut count = 0u32;
     let mut bytes = 0u64;
     let mut class = None;
-    while count == 0 || (count < MAX_MESSAGES && has_room(bytes)) {
+    while count == 0 || (count < MAX_MESSAGES_PER_FRAME && has_room(bytes)) {
         let Some(envelope) = messages.next() else { break };
-        class = Some(merge_class(class, class_of(&envelope.message)));
-        bytes += 64 + body_bytes(&envelope.message);
-        put(&mut flat, &mut bodies, envelope);
+        class = Some(merge_traffic_classes(class, traffic_class_of(&envelope.message)));
+        bytes += 64 + message_entry_bytes(&envelope.message);
+        put_group_message(&mut flat, &mut bodies, envelope);
         count += 1;
     }
     let len = u32::try_from(flat.len()).expect("headers are bounded by the count of messages");
     flat[..4].copy_from_slice(&len.to_le_bytes());
     flat[4..8].copy_from_slice(&count.to_le_bytes());
-    let sum = header_crc(&flat[..8], &flat[PREFIX_LEN..]);
-    flat[8..PREFIX_LEN].copy_from_slice(&sum.to_le_bytes());
+    let sum = frame_header_crc(&flat[..8], &flat[FRAME_PREFIX_LEN..]);
+    flat[8..FRAME_PREFIX_LEN].copy_from_slice(&sum.to_le_bytes());
     let mut data = Chunks::from(flat);
     bodies.into_iter().for_each(|body| data.push(body));
-    Frame { class: class.unwrap_or(Class("raft")), data }
+    OutgoingFrame { traffic_class: class.unwrap_or(IoClass("raft")), data }
 }
 
 /// Returns the CRC-32 of a header, excluding the CRC field.
-fn header_crc(numbers: &[u8], messages: &[u8]) -> u32 {
+fn frame_header_crc(numbers: &[u8], messages: &[u8]) -> u32 {
     let mut sum = crc32fast::Hasher::new();
     sum.update(numbers);
     sum.update(messages);
     sum.finalize()
 }
 
-fn put(flat: &mut Vec<u8>, bodies: &mut Vec<bytes::Bytes>, envelope: Envelope) {
-    let Envelope { group, mut message } = envelope;
+fn put_group_message(flat: &mut Vec<u8>, bodies: &mut Vec<bytes::Bytes>, envelope: GroupMessage) {
+    let GroupMessage { group, mut message } = envelope;
     flat.put_u32_le(group);
     let header_len_at = flat.len();
     flat.put_u32_le(0);
@@ -101,14 +101,14 @@ fn put(flat: &mut Vec<u8>, bodies: &mut Vec<bytes::Bytes>, envelope: Envelope) {
         bodies.push(std::mem::take(&mut entry.data));
     }
     let begin = flat.len();
-    proto::write(flat, &message);
+    proto::write_raft_message(flat, &message);
     let len = (flat.len() - begin) as u32;
     flat[header_len_at..header_len_at + 4].copy_from_slice(&len.to_le_bytes());
     bodies[first..].iter().for_each(|body| flat.put_u32_le(body.len() as u32));
 }
 
-fn class_of(message: &Message) -> Class {
-    Class(match message.get_msg_type() {
+fn traffic_class_of(message: &Message) -> IoClass {
+    IoClass(match message.get_msg_type() {
         MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse => "heartbeat",
         MessageType::MsgRequestVote
         | MessageType::MsgRequestVoteResponse
@@ -122,9 +122,9 @@ fn class_of(message: &Message) -> Class {
 
 /// Returns the class of a frame that has messages of both classes. `append` wins, because faults
 /// target appends.
-fn merge_class(a: Option<Class>, b: Class) -> Class {
+fn merge_traffic_classes(a: Option<IoClass>, b: IoClass) -> IoClass {
     match a {
-        Some(a) if b != Class("append") => a,
+        Some(a) if b != IoClass("append") => a,
         _ => b,
     }
 }
@@ -134,28 +134,28 @@ fn merge_class(a: Option<Class>, b: Class) -> Class {
 pub(crate) struct InvalidFrame(pub(crate) &'static str);
 
 /// Decodes a frame and calls `on_message` for each message.
-pub(crate) fn decode(
+pub(crate) fn decode_frame(
     frame: &Chunks,
     checksums: ChecksumMode,
-    mut on_message: impl FnMut(Envelope),
+    mut on_message: impl FnMut(GroupMessage),
 ) -> Result<(), InvalidFrame> {
-    let mut reader = Reader::new(frame);
-    let head = reader.array::<PREFIX_LEN>().ok_or(InvalidFrame("no header"))?;
-    let mut n = Numbers(&head);
+    let mut reader = RopeReader::new(frame);
+    let head = reader.take_array::<FRAME_PREFIX_LEN>().ok_or(InvalidFrame("no header"))?;
+    let mut n = LittleEndianReader(&head);
     let (len, count) = n.u32().zip(n.u32()).ok_or(InvalidFrame("no header"))?;
-    if count == 0 || count > MAX_MESSAGES {
+    if count == 0 || count > MAX_MESSAGES_PER_FRAME {
         return Err(InvalidFrame("invalid message count"));
     }
-    let len = u64::from(len).checked_sub(PREFIX_LEN as u64);
+    let len = u64::from(len).checked_sub(FRAME_PREFIX_LEN as u64);
     let len = len.ok_or(InvalidFrame("invalid header length"))?;
     let header =
         reader.take(len).ok_or(InvalidFrame("header extends past the end of the frame"))?;
-    if checksums == ChecksumMode::Verify && n.u32() != Some(header_crc(&head[..8], &header)) {
+    if checksums == ChecksumMode::Verify && n.u32() != Some(frame_header_crc(&head[..8], &header)) {
         return Err(InvalidFrame("header checksum mismatch"));
     }
     let mut at = 0;
     for _ in 0..count {
-        let mut n = Numbers(&header[at..]);
+        let mut n = LittleEndianReader(&header[at..]);
         let (group, size) = n
             .u32()
             .zip(n.u32())
@@ -166,23 +166,23 @@ pub(crate) fn decode(
             .bytes(size as usize)
             .ok_or(InvalidFrame("message extends past the end of the header"))?;
         let mut message = Message::default();
-        if !proto::read(&header, bytes, &mut message) {
+        if !proto::read_raft_message(&header, bytes, &mut message) {
             return Err(InvalidFrame("invalid protobuf message"));
         }
         at = end;
         for entry in message.entries.iter_mut() {
             let body_len = n.u32().ok_or(InvalidFrame("missing body length"))?;
             at += 4;
-            if body_len as usize > MAX_BODY || !entry.data.is_empty() {
+            if body_len as usize > MAX_ENTRY_BODY_BYTES || !entry.data.is_empty() {
                 return Err(InvalidFrame("body is too long or inside the header"));
             }
             entry.data = reader
                 .take(u64::from(body_len))
                 .ok_or(InvalidFrame("body extends past the end of the frame"))?;
         }
-        check_consecutive(&message)?;
-        message.entries.iter().try_for_each(|entry| check_entry(entry, checksums))?;
-        on_message(Envelope { group, message });
+        check_consecutive_entries(&message)?;
+        message.entries.iter().try_for_each(|entry| check_entry_is_storable(entry, checksums))?;
+        on_message(GroupMessage { group, message });
     }
     if at != header.len() || reader.left() > 0 {
         return Err(InvalidFrame("trailing bytes after the last message"));
@@ -192,7 +192,7 @@ pub(crate) fn decode(
 
 /// Checks that the entries have consecutive indices starting at `message.index + 1`, and that their
 /// terms neither decrease nor exceed the message's term.
-fn check_consecutive(message: &Message) -> Result<(), InvalidFrame> {
+fn check_consecutive_entries(message: &Message) -> Result<(), InvalidFrame> {
     let mut index = message.index;
     let mut term = message.log_term;
     for entry in message.entries.iter() {
@@ -206,12 +206,12 @@ fn check_consecutive(message: &Message) -> Result<(), InvalidFrame> {
 }
 
 /// Checks that the entry could be read back unchanged from the log.
-fn check_entry(entry: &Entry, checksums: ChecksumMode) -> Result<(), InvalidFrame> {
+fn check_entry_is_storable(entry: &Entry, checksums: ChecksumMode) -> Result<(), InvalidFrame> {
     let context = entry.context.len();
-    if context > MAX_CONTEXT || (1..CRC_PREFIX_LEN).contains(&context) {
+    if context > MAX_RECORD_CONTEXT_LEN || (1..CRC_PREFIX_LEN).contains(&context) {
         return Err(InvalidFrame("entry context is too long or truncated"));
     }
-    if is_change(entry) && decode_change(entry).is_none() {
+    if is_conf_change(entry) && decode_change(entry).is_none() {
         return Err(InvalidFrame("invalid membership change"));
     }
     if context == 0 && !entry.data.is_empty() {
@@ -219,31 +219,31 @@ fn check_entry(entry: &Entry, checksums: ChecksumMode) -> Result<(), InvalidFram
     }
     // This takes 23 us per MiB, a fraction of the cost of receiving the body. It keeps corruption
     // out of the log, where it would make every boot fail.
-    if checksums == ChecksumMode::Verify && host::crc::of(&entry.data) != body_crc(entry) {
+    if checksums == ChecksumMode::Verify && host::crc::checksum(&entry.data) != body_crc(entry) {
         return Err(InvalidFrame("body checksum mismatch"));
     }
     Ok(())
 }
 
 /// Encodes the number `extra` and a single message without entries. Used to announce a snapshot.
-pub(crate) fn encode_one(group: u32, message: Message, extra: u64) -> Chunks {
+pub(crate) fn encode_announcement(group: u32, message: Message, extra: u64) -> Chunks {
     let mut out = BytesMut::with_capacity(8);
     out.put_u64_le(extra);
-    let mut once = Some(Envelope { group, message }).into_iter();
+    let mut once = Some(GroupMessage { group, message }).into_iter();
     let mut data = Chunks::from(out.freeze());
-    data.extend(&encode(&mut once, |_| false).data);
+    data.extend(&encode_frame(&mut once, |_| false).data);
     data
 }
 
-/// Decodes the output of `encode_one`.
-pub(crate) fn decode_one(frame: &Chunks) -> Option<(Envelope, u64)> {
+/// Decodes the output of `encode_announcement`.
+pub(crate) fn decode_announcement(frame: &Chunks) -> Option<(GroupMessage, u64)> {
     if frame.len() < 8 {
         return None;
     }
-    let extra = Numbers(&frame.slice(0, 8).to_bytes()).u64()?;
+    let extra = LittleEndianReader(&frame.slice(0, 8).to_bytes()).u64()?;
     let mut found = None;
     let rest = frame.slice(8, frame.len() - 8);
-    decode(&rest, ChecksumMode::Verify, |envelope| found = Some(envelope)).ok()?;
+    decode_frame(&rest, ChecksumMode::Verify, |envelope| found = Some(envelope)).ok()?;
     Some((found?, extra))
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 use raft::eraftpb::{Entry, EntryType};
 
-fn append(group: u32, lens: &[usize]) -> Envelope {
+fn append_message(group: u32, lens: &[usize]) -> GroupMessage {
     let mut message = Message::default();
     message.set_msg_type(MessageType::MsgAppend);
     (message.from, message.to, message.term, message.index) = (1, 2, 7, 41);
@@ -15,65 +15,77 @@ fn append(group: u32, lens: &[usize]) -> Envelope {
             let mut e = Entry::default();
             (e.index, e.term) = (42 + i as u64, 7);
             e.data = vec![i as u8; *len].into();
-            e.context = crate::chain::prefix_crc(b"9", crc32fast::hash(&e.data));
+            e.context = crate::chain::prefix_with_crc(b"9", crc32fast::hash(&e.data));
             e
         })
         .collect();
     message.set_entries(entries.into());
-    Envelope { group, message }
+    GroupMessage { group, message }
 }
 
-fn heartbeat() -> Envelope {
+fn heartbeat_message() -> GroupMessage {
     let mut message = Message::default();
     message.set_msg_type(MessageType::MsgHeartbeat);
     message.to = 3;
-    Envelope { group: 0, message }
+    GroupMessage { group: 0, message }
 }
 
-fn decode_all(frame: &Chunks) -> Result<Vec<Envelope>, InvalidFrame> {
+fn decode_frame_to_vec(frame: &Chunks) -> Result<Vec<GroupMessage>, InvalidFrame> {
     let mut out = Vec::new();
-    decode(frame, ChecksumMode::Verify, |e| out.push(e)).map(|()| out)
+    decode_frame(frame, ChecksumMode::Verify, |e| out.push(e)).map(|()| out)
 }
 
 #[test]
 fn bodies_are_shared_not_copied() {
-    let sent = append(4, &[100_000]);
+    let sent = append_message(4, &[100_000]);
     let body = sent.message.entries[0].data.clone();
-    let frame = encode(&mut Some(sent).into_iter(), |_| true);
-    let got = decode_all(&frame.data).unwrap();
+    let frame = encode_frame(&mut Some(sent).into_iter(), |_| true);
+    let got = decode_frame_to_vec(&frame.data).unwrap();
     assert_eq!(got[0].message.entries[0].data.as_ptr(), body.as_ptr());
 }
 
 #[test]
 fn frame_with_any_append_has_append_class() {
-    let frame = |messages: Vec<Envelope>| encode(&mut messages.into_iter(), |_| true).class;
-    assert_eq!(frame(vec![heartbeat(), heartbeat()]), Class("heartbeat"));
-    assert_eq!(frame(vec![heartbeat(), append(1, &[])]), Class("append"));
-    assert_eq!(frame(vec![append(1, &[3]), heartbeat()]), Class("append"));
+    let frame = |messages: Vec<GroupMessage>| {
+        encode_frame(&mut messages.into_iter(), |_| true).traffic_class
+    };
+    assert_eq!(frame(vec![heartbeat_message(), heartbeat_message()]), IoClass("heartbeat"));
+    assert_eq!(frame(vec![heartbeat_message(), append_message(1, &[])]), IoClass("append"));
+    assert_eq!(frame(vec![append_message(1, &[3]), heartbeat_message()]), IoClass("append"));
 }
 
 /// Applies `change` to a valid append message and returns the result of decoding it.
-fn decode_modified(change: impl FnOnce(&mut Message)) -> Result<(), InvalidFrame> {
-    let mut envelope = append(1, &[10, 20, 30]);
+fn decode_modified_append(change: impl FnOnce(&mut Message)) -> Result<(), InvalidFrame> {
+    let mut envelope = append_message(1, &[10, 20, 30]);
     change(&mut envelope.message);
-    decode_all(&encode(&mut Some(envelope).into_iter(), |_| true).data).map(drop)
+    decode_frame_to_vec(&encode_frame(&mut Some(envelope).into_iter(), |_| true).data).map(drop)
 }
 
 #[test]
 fn entries_invalid_for_the_log_are_rejected() {
-    assert_eq!(decode_modified(|_| {}), Ok(()));
-    assert!(decode_modified(|m| m.entries[1].index += 1).is_err());
-    assert!(decode_modified(|m| m.entries[2].index -= 1).is_err());
-    assert!(decode_modified(|m| m.index -= 1).is_err());
-    assert!(decode_modified(|m| m.log_term = 8).is_err());
-    assert!(decode_modified(|m| m.entries[0].term = 6).is_ok());
-    assert!(decode_modified(|m| m.entries[1].term = 6).is_err());
-    assert!(decode_modified(|m| m.entries[2].term = 8).is_err());
-    assert!(decode_modified(|m| m.entries[0].context = vec![0; MAX_CONTEXT + 1].into()).is_err());
-    assert!(decode_modified(|m| m.entries[0].context = vec![0; 3].into()).is_err());
-    assert!(decode_modified(|m| m.entries[0].context.clear()).is_err());
-    assert!(decode_modified(|m| m.entries[0].entry_type = EntryType::EntryConfChangeV2).is_err());
-    assert!(decode_modified(|m| m.entries[0].data = vec![1; 10].into()).is_err(), "another body");
+    assert_eq!(decode_modified_append(|_| {}), Ok(()));
+    assert!(decode_modified_append(|m| m.entries[1].index += 1).is_err());
+    assert!(decode_modified_append(|m| m.entries[2].index -= 1).is_err());
+    assert!(decode_modified_append(|m| m.index -= 1).is_err());
+    assert!(decode_modified_append(|m| m.log_term = 8).is_err());
+    assert!(decode_modified_append(|m| m.entries[0].term = 6).is_ok());
+    assert!(decode_modified_append(|m| m.entries[1].term = 6).is_err());
+    assert!(decode_modified_append(|m| m.entries[2].term = 8).is_err());
+    assert!(
+        decode_modified_append(
+            |m| m.entries[0].context = vec![0; MAX_RECORD_CONTEXT_LEN + 1].into()
+        )
+        .is_err()
+    );
+    assert!(decode_modified_append(|m| m.entries[0].context = vec![0; 3].into()).is_err());
+    assert!(decode_modified_append(|m| m.entries[0].context.clear()).is_err());
+    assert!(
+        decode_modified_append(|m| m.entries[0].entry_type = EntryType::EntryConfChangeV2).is_err()
+    );
+    assert!(
+        decode_modified_append(|m| m.entries[0].data = vec![1; 10].into()).is_err(),
+        "another body"
+    );
 }
 
 proptest! {
@@ -84,37 +96,37 @@ proptest! {
         ),
         split in any::<bool>(),
     ) {
-        let sent: Vec<Envelope> = shapes.iter().map(|(group, lens)| append(*group, lens)).collect();
-        let frame = encode(&mut sent.clone().into_iter(), |_| true);
+        let sent: Vec<GroupMessage> = shapes.iter().map(|(group, lens)| append_message(*group, lens)).collect();
+        let frame = encode_frame(&mut sent.clone().into_iter(), |_| true);
         let mut data = frame.data;
         if split {
             let flat = data.to_bytes();
             data = Chunks::new();
             flat.chunks(7).for_each(|c| data.push(c.to_vec().into()));
         }
-        prop_assert_eq!(decode_all(&data).unwrap(), sent);
+        prop_assert_eq!(decode_frame_to_vec(&data).unwrap(), sent);
     }
 
     #[test]
     fn decoding_garbage_does_not_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..200),
     ) {
-        let _ = decode(&Chunks::from(bytes.clone()), ChecksumMode::Ignore, drop);
-        let _ = decode_one(&Chunks::from(bytes));
+        let _ = decode_frame(&Chunks::from(bytes.clone()), ChecksumMode::Ignore, drop);
+        let _ = decode_announcement(&Chunks::from(bytes));
     }
 
     #[test]
     fn corruption_is_detected_without_panic(
         at in any::<prop::sample::Index>(), flip in 1u8.., cut in any::<prop::sample::Index>(),
     ) {
-        let frame = encode(&mut vec![append(1, &[10, 300]), heartbeat()].into_iter(), |_| true);
+        let frame = encode_frame(&mut vec![append_message(1, &[10, 300]), heartbeat_message()].into_iter(), |_| true);
         let mut bytes = frame.data.to_bytes().to_vec();
         let at = at.index(bytes.len());
         bytes[at] ^= flip;
-        prop_assert!(decode_all(&Chunks::from(bytes.clone())).is_err());
-        let _ = decode(&Chunks::from(bytes.clone()), ChecksumMode::Ignore, drop);
+        prop_assert!(decode_frame_to_vec(&Chunks::from(bytes.clone())).is_err());
+        let _ = decode_frame(&Chunks::from(bytes.clone()), ChecksumMode::Ignore, drop);
         bytes.truncate(cut.index(bytes.len()));
-        prop_assert!(decode_all(&Chunks::from(bytes.clone())).is_err());
-        let _ = decode(&Chunks::from(bytes), ChecksumMode::Ignore, drop);
+        prop_assert!(decode_frame_to_vec(&Chunks::from(bytes.clone())).is_err());
+        let _ = decode_frame(&Chunks::from(bytes), ChecksumMode::Ignore, drop);
     }
 }

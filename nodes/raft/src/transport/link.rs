@@ -5,7 +5,7 @@
 //! useless.
 //!
 //! A partition drops packets silently, and TCP backs off: after a minute, the next retransmission
-//! may be a minute away. So a connection whose data stays unacknowledged for `link_timeout` is
+//! may be a minute away. So a connection whose data stays unacknowledged for `unacked_data_timeout` is
 //! closed and reopened, with short, frequent attempts. The acknowledgements come from the peer's
 //! kernel, so an idle or slow peer keeps its connection. A peer that stops reading loses it only
 //! once the socket buffers are full.
@@ -21,11 +21,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::BufMut;
-use host::{Addr, Chunks, Class, Host, Mutex, Receiver, Sender, Style, TrySendError};
+use host::{Addr, Chunks, DeliveryMode, Host, IoClass, Mutex, Receiver, Sender, TrySendError};
 
-use super::codec::{Envelope, Frame, body_bytes, encode};
-use super::{Purpose, hello};
-use crate::driver::Input;
+use super::codec::{GroupMessage, OutgoingFrame, encode_frame, message_entry_bytes};
+use super::{ConnectionPurpose, encode_hello};
+use crate::driver::DriverInput;
 use crate::event::RaftEvent;
 use crate::mailbox::Mailbox;
 
@@ -36,170 +36,175 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 #[derive(Clone)]
 pub(crate) struct LinkConfig {
     pub(crate) host: Host,
-    pub(crate) addr: Addr,
+    pub(crate) peer_addr: Addr,
     pub(crate) me: u64,
     pub(crate) peer: u64,
-    pub(crate) cluster: u64,
+    pub(crate) cluster_hash: u64,
     pub(crate) connect_timeout: Duration,
     /// How long sent data may stay unacknowledged by the peer's host.
-    pub(crate) link_timeout: Duration,
+    pub(crate) unacked_data_timeout: Duration,
     /// The maximum delay between connection attempts. It is half the minimum election timeout, so
     /// that a returning peer receives a heartbeat before it campaigns.
     pub(crate) max_backoff: Duration,
     /// The response timeout; `None` in stream mode.
     pub(crate) rpc_timeout: Option<Duration>,
     /// The size at which a frame takes no more messages.
-    pub(crate) frame_bytes: u64,
+    pub(crate) target_frame_bytes: u64,
     /// The maximum number of queued bytes.
-    pub(crate) queue_bytes: u64,
-    pub(crate) inbox: Mailbox<Input>,
+    pub(crate) max_queued_bytes: u64,
+    pub(crate) driver_inbox: Mailbox<DriverInput>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum LinkPhase {
     Connecting,
     Up,
     Down,
 }
 
-struct Inner {
-    phase: Phase,
+struct LinkState {
+    phase: LinkPhase,
     tx: Option<Sender>,
     /// A frame that did not fit into the send window.
-    stalled: Option<Frame>,
-    queue: VecDeque<Envelope>,
-    bytes: u64,
+    stalled_frame: Option<OutgoingFrame>,
+    queue: VecDeque<GroupMessage>,
+    queued_bytes: u64,
     /// Whether the task is sending a frame. If so, new messages are queued to preserve order.
-    busy: bool,
+    is_sending: bool,
     waker: Option<Waker>,
 }
 
-/// The result of [`Link::offer`].
-pub(crate) struct OfferResult {
+/// The result of [`PeerLink::send_or_queue`].
+pub(crate) struct LinkSendOutcome {
     /// Whether no message was dropped.
     pub(crate) all_accepted: bool,
     /// The number of bytes now queued.
-    pub(crate) queued: u64,
+    pub(crate) queued_bytes: u64,
 }
 
 /// A shared handle to the link to one peer.
 #[derive(Clone)]
-pub(crate) struct Link {
-    inner: Arc<Mutex<Inner>>,
-    frame_bytes: u64,
-    queue_bytes: u64,
-    stream: bool,
+pub(crate) struct PeerLink {
+    inner: Arc<Mutex<LinkState>>,
+    target_frame_bytes: u64,
+    max_queued_bytes: u64,
+    is_stream_mode: bool,
 }
 
-impl Link {
-    pub(crate) fn new(config: &LinkConfig) -> Link {
-        let inner = Inner {
-            phase: Phase::Connecting,
+impl PeerLink {
+    pub(crate) fn new(config: &LinkConfig) -> PeerLink {
+        let inner = LinkState {
+            phase: LinkPhase::Connecting,
             tx: None,
-            stalled: None,
+            stalled_frame: None,
             queue: VecDeque::new(),
-            bytes: 0,
-            busy: false,
+            queued_bytes: 0,
+            is_sending: false,
             waker: None,
         };
-        Link {
+        PeerLink {
             inner: Arc::new(Mutex::new(inner)),
-            frame_bytes: config.frame_bytes,
-            queue_bytes: config.queue_bytes,
-            stream: config.rpc_timeout.is_none(),
+            target_frame_bytes: config.target_frame_bytes,
+            max_queued_bytes: config.max_queued_bytes,
+            is_stream_mode: config.rpc_timeout.is_none(),
         }
     }
 
     /// Whether the link is connected, as far as this node can tell.
     pub(crate) fn is_up(&self) -> bool {
-        self.inner.lock().phase == Phase::Up
+        self.inner.lock().phase == LinkPhase::Up
     }
 
     /// Sends, queues or drops the messages of one loop iteration, leaving `batch` empty.
-    pub(crate) fn offer(&self, batch: &mut Vec<Envelope>) -> OfferResult {
+    pub(crate) fn send_or_queue(&self, batch: &mut Vec<GroupMessage>) -> LinkSendOutcome {
         let mut inner = self.inner.lock();
-        if inner.phase == Phase::Down {
+        if inner.phase == LinkPhase::Down {
             batch.clear();
-            return OfferResult { all_accepted: false, queued: 0 };
+            return LinkSendOutcome { all_accepted: false, queued_bytes: 0 };
         }
         let mut messages = batch.drain(..).peekable();
-        let idle = !inner.busy && inner.queue.is_empty() && inner.stalled.is_none();
-        if self.stream && idle && inner.phase == Phase::Up {
-            while messages.peek().is_some() && inner.stalled.is_none() {
-                let frame = encode(&mut messages, |bytes| bytes < self.frame_bytes);
+        let idle = !inner.is_sending && inner.queue.is_empty() && inner.stalled_frame.is_none();
+        if self.is_stream_mode && idle && inner.phase == LinkPhase::Up {
+            while messages.peek().is_some() && inner.stalled_frame.is_none() {
+                let frame = encode_frame(&mut messages, |bytes| bytes < self.target_frame_bytes);
                 let tx = inner.tx.as_mut().expect("a link that is up has a sender");
-                match tx.try_send(frame.class, frame.data.clone()) {
+                match tx.try_send(frame.traffic_class, frame.data.clone()) {
                     Ok(()) => {}
-                    Err(TrySendError::Full) => inner.stalled = Some(frame),
+                    Err(TrySendError::Full) => inner.stalled_frame = Some(frame),
                     Err(TrySendError::Closed) => {
-                        inner.phase = Phase::Down;
+                        inner.phase = LinkPhase::Down;
                         messages.for_each(drop);
-                        wake(inner);
-                        return OfferResult { all_accepted: false, queued: 0 };
+                        wake_link_task(inner);
+                        return LinkSendOutcome { all_accepted: false, queued_bytes: 0 };
                     }
                 }
             }
         }
         let mut dropped = false;
         for envelope in messages {
-            let bytes = 64 + body_bytes(&envelope.message);
-            if inner.bytes > 0 && inner.bytes + bytes > self.queue_bytes {
+            let bytes = 64 + message_entry_bytes(&envelope.message);
+            if inner.queued_bytes > 0 && inner.queued_bytes + bytes > self.max_queued_bytes {
                 dropped = true;
                 continue;
             }
-            inner.bytes += bytes;
+            inner.queued_bytes += bytes;
             inner.queue.push_back(envelope);
         }
-        let queued = inner.bytes;
-        if inner.phase == Phase::Up && (inner.stalled.is_some() || !inner.queue.is_empty()) {
-            wake(inner);
+        let queued_bytes = inner.queued_bytes;
+        if inner.phase == LinkPhase::Up
+            && (inner.stalled_frame.is_some() || !inner.queue.is_empty())
+        {
+            wake_link_task(inner);
         }
-        OfferResult { all_accepted: !dropped, queued }
+        LinkSendOutcome { all_accepted: !dropped, queued_bytes }
     }
 
     /// Removes and returns the queued messages.
     #[cfg(test)]
-    pub(crate) fn take_queue(&self) -> Vec<Envelope> {
+    pub(crate) fn take_queue(&self) -> Vec<GroupMessage> {
         let mut inner = self.inner.lock();
-        inner.bytes = 0;
+        inner.queued_bytes = 0;
         inner.queue.drain(..).collect()
     }
 
     /// The next frame to send, if any.
-    fn next_frame(&self) -> Option<Frame> {
+    fn next_frame(&self) -> Option<OutgoingFrame> {
         let mut inner = self.inner.lock();
-        let frame = inner.stalled.take().or_else(|| {
+        let frame = inner.stalled_frame.take().or_else(|| {
             if inner.queue.is_empty() {
                 return None;
             }
-            let Inner { queue, bytes, .. } = &mut *inner;
+            let LinkState { queue, queued_bytes, .. } = &mut *inner;
             let mut messages = std::iter::from_fn(|| {
                 let envelope = queue.pop_front()?;
-                *bytes -= 64 + body_bytes(&envelope.message);
+                *queued_bytes -= 64 + message_entry_bytes(&envelope.message);
                 Some(envelope)
             });
-            Some(encode(&mut messages, |bytes| bytes < self.frame_bytes))
+            Some(encode_frame(&mut messages, |bytes| bytes < self.target_frame_bytes))
         });
-        inner.busy = frame.is_some();
+        inner.is_sending = frame.is_some();
         frame
     }
 
     fn poll_work(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut inner = self.inner.lock();
-        if inner.stalled.is_some() || !inner.queue.is_empty() || inner.phase == Phase::Down {
+        if inner.stalled_frame.is_some()
+            || !inner.queue.is_empty()
+            || inner.phase == LinkPhase::Down
+        {
             return Poll::Ready(());
         }
         inner.waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
-    fn set_phase(&self, phase: Phase, tx: Option<Sender>) {
+    fn set_phase(&self, phase: LinkPhase, tx: Option<Sender>) {
         let mut inner = self.inner.lock();
         inner.phase = phase;
-        inner.busy = false;
-        if phase == Phase::Down {
+        inner.is_sending = false;
+        if phase == LinkPhase::Down {
             inner.queue.clear();
-            (inner.bytes, inner.stalled) = (0, None);
+            (inner.queued_bytes, inner.stalled_frame) = (0, None);
         }
         let old = std::mem::replace(&mut inner.tx, tx);
         drop(inner);
@@ -209,7 +214,7 @@ impl Link {
     }
 }
 
-fn wake(mut inner: MutexGuard<'_, Inner>) {
+fn wake_link_task(mut inner: MutexGuard<'_, LinkState>) {
     let waker = inner.waker.take();
     drop(inner);
     if let Some(waker) = waker {
@@ -219,11 +224,11 @@ fn wake(mut inner: MutexGuard<'_, Inner>) {
 
 /// Runs the link's task. Connects even if there is nothing to send, serves the connection until it
 /// breaks, then reconnects.
-pub(crate) async fn run(link: Link, config: LinkConfig) {
+pub(crate) async fn run_link(link: PeerLink, config: LinkConfig) {
     let first = INITIAL_BACKOFF.min(config.max_backoff);
     let mut backoff = first;
     loop {
-        if let Ok((tx, rx)) = connect(&config).await {
+        if let Ok((tx, rx)) = connect_to_peer(&config).await {
             backoff = first;
             match config.rpc_timeout {
                 None => run_stream_mode(&link, tx, rx).await,
@@ -231,37 +236,41 @@ pub(crate) async fn run(link: Link, config: LinkConfig) {
             }
             config.host.emit(RaftEvent::LinkLost { group: 0, to: config.peer });
         }
-        link.set_phase(Phase::Down, None);
-        if config.inbox.push(Input::Unreachable(config.peer)).is_err() {
+        link.set_phase(LinkPhase::Down, None);
+        if config.driver_inbox.push(DriverInput::PeerUnreachable(config.peer)).is_err() {
             return;
         }
         config.host.clock().sleep(backoff).await;
         backoff = (backoff * 2).min(config.max_backoff);
-        link.set_phase(Phase::Connecting, None);
+        link.set_phase(LinkPhase::Connecting, None);
     }
 }
 
-async fn connect(config: &LinkConfig) -> io::Result<(Sender, Receiver)> {
-    let conn = config.host.net().dial(&config.addr, config.connect_timeout, Style::Stream).await?;
+async fn connect_to_peer(config: &LinkConfig) -> io::Result<(Sender, Receiver)> {
+    let conn = config
+        .host
+        .net()
+        .dial(&config.peer_addr, config.connect_timeout, DeliveryMode::Stream)
+        .await?;
     let (mut tx, rx) = conn.split();
-    tx.give_up_after(config.link_timeout);
+    tx.give_up_after(config.unacked_data_timeout);
     let purpose = match config.rpc_timeout {
-        None => Purpose::Stream,
-        Some(_) => Purpose::Request,
+        None => ConnectionPurpose::MessageStream,
+        Some(_) => ConnectionPurpose::RequestResponse,
     };
-    tx.send(Class("hello"), hello(purpose, config.me, config.cluster)).await?;
+    tx.send(IoClass("hello"), encode_hello(purpose, config.me, config.cluster_hash)).await?;
     Ok((tx, rx))
 }
 
 /// Sends frames until the connection breaks. The peer never sends in stream mode, so any data, EOF
 /// or error ends the connection.
-async fn run_stream_mode(link: &Link, tx: Sender, mut rx: Receiver) {
-    link.set_phase(Phase::Up, Some(tx));
+async fn run_stream_mode(link: &PeerLink, tx: Sender, mut rx: Receiver) {
+    link.set_phase(LinkPhase::Up, Some(tx));
     let mut broken = pin!(rx.recv());
     loop {
         while let Some(frame) = link.next_frame() {
             let sending = match link.inner.lock().tx.as_mut() {
-                Some(tx) => tx.send(frame.class, frame.data),
+                Some(tx) => tx.send(frame.traffic_class, frame.data),
                 None => return,
             };
             if sending.await.is_err() {
@@ -274,7 +283,7 @@ async fn run_stream_mode(link: &Link, tx: Sender, mut rx: Receiver) {
             }
             link.poll_work(cx).map(|()| true)
         });
-        if !work.await || link.inner.lock().phase == Phase::Down {
+        if !work.await || link.inner.lock().phase == LinkPhase::Down {
             return;
         }
     }
@@ -283,13 +292,13 @@ async fn run_stream_mode(link: &Link, tx: Sender, mut rx: Receiver) {
 /// Sends one batch at a time and waits for its response. Returns when a response is missing or
 /// wrong.
 async fn run_request_mode(
-    link: &Link,
+    link: &PeerLink,
     config: &LinkConfig,
     timeout: Duration,
     mut tx: Sender,
     mut rx: Receiver,
 ) {
-    link.set_phase(Phase::Up, None);
+    link.set_phase(LinkPhase::Up, None);
     let mut seq = 0u64;
     loop {
         let Some(frame) = link.next_frame() else {
@@ -307,10 +316,10 @@ async fn run_request_mode(
         };
         seq += 1;
         let exchange = async {
-            tx.send(frame.class, encode_request(seq, &frame.data)).await?;
+            tx.send(frame.traffic_class, encode_request(seq, &frame.data)).await?;
             rx.recv().await
         };
-        match config.host.clock().within(timeout, exchange).await {
+        match config.host.clock().timeout(timeout, exchange).await {
             Some(Ok(Some(response))) if response.to_bytes()[..] == seq.to_le_bytes() => {}
             _ => {
                 tx.abort();

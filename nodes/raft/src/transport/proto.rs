@@ -10,10 +10,10 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 /// Protobuf wire types.
 const WIRE_VARINT: u8 = 0;
-const WIRE_LEN: u8 = 2;
+const WIRE_LENGTH_DELIMITED: u8 = 2;
 
 /// Appends a message.
-pub(super) fn write(out: &mut Vec<u8>, message: &Message) {
+pub(super) fn write_raft_message(out: &mut Vec<u8>, message: &Message) {
     if !has_fast_path(message) {
         return message.write_to_vec(out).expect("writing to a Vec cannot fail");
     }
@@ -24,8 +24,8 @@ pub(super) fn write(out: &mut Vec<u8>, message: &Message) {
     put_varint_field(out, 5, message.log_term);
     put_varint_field(out, 6, message.index);
     for entry in message.entries.iter() {
-        out.push(7 << 3 | WIRE_LEN);
-        varint(out, entry_len(entry));
+        out.push(7 << 3 | WIRE_LENGTH_DELIMITED);
+        put_varint(out, encoded_entry_len(entry));
         put_varint_field(out, 1, entry.entry_type as u64);
         put_varint_field(out, 2, entry.term);
         put_varint_field(out, 3, entry.index);
@@ -47,7 +47,7 @@ fn has_fast_path(message: &Message) -> bool {
         && message.entries.iter().all(plain)
 }
 
-fn entry_len(entry: &Entry) -> u64 {
+fn encoded_entry_len(entry: &Entry) -> u64 {
     let field = |n: u64| n.checked_ilog2().map_or(0, |bit| 2 + u64::from(bit / 7));
     let context = entry.context.len() as u64;
     field(entry.entry_type as u64)
@@ -61,20 +61,20 @@ fn entry_len(entry: &Entry) -> u64 {
 fn put_varint_field(out: &mut Vec<u8>, field: u8, n: u64) {
     if n != 0 {
         out.push(field << 3 | WIRE_VARINT);
-        varint(out, n);
+        put_varint(out, n);
     }
 }
 
 fn put_bytes_field(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     if !bytes.is_empty() {
-        out.push(field << 3 | WIRE_LEN);
-        varint(out, bytes.len() as u64);
+        out.push(field << 3 | WIRE_LENGTH_DELIMITED);
+        put_varint(out, bytes.len() as u64);
         out.extend_from_slice(bytes);
     }
 }
 
 #[inline]
-fn varint(out: &mut Vec<u8>, mut n: u64) {
+fn put_varint(out: &mut Vec<u8>, mut n: u64) {
     while n >= 0x80 {
         out.push(n as u8 | 0x80);
         n >>= 7;
@@ -84,44 +84,50 @@ fn varint(out: &mut Vec<u8>, mut n: u64) {
 
 /// Decodes `part`, a subslice of `buffer`, into the empty `message` without copying bytes. Returns
 /// `false` if it is invalid.
-pub(super) fn read(buffer: &Bytes, part: &[u8], message: &mut Message) -> bool {
-    read_fast(Fields(buffer, part), message).is_some() || {
+pub(super) fn read_raft_message(buffer: &Bytes, part: &[u8], message: &mut Message) -> bool {
+    read_message_fast_path(ProtoFieldReader(buffer, part), message).is_some() || {
         *message = Message::default();
         let part = buffer.slice_ref(part);
         message.merge_from(&mut CodedInputStream::from_carllerche_bytes(&part)).is_ok()
     }
 }
 
-fn read_fast(mut fields: Fields<'_>, message: &mut Message) -> Option<()> {
-    while let Some(tag) = fields.tag() {
+fn read_message_fast_path(mut fields: ProtoFieldReader<'_>, message: &mut Message) -> Option<()> {
+    while let Some(tag) = fields.read_tag() {
         match tag {
-            (1, WIRE_VARINT) => message.msg_type = fields.enum_value::<MessageType>()?,
-            (2, WIRE_VARINT) => message.to = fields.varint()?,
-            (3, WIRE_VARINT) => message.from = fields.varint()?,
-            (4, WIRE_VARINT) => message.term = fields.varint()?,
-            (5, WIRE_VARINT) => message.log_term = fields.varint()?,
-            (6, WIRE_VARINT) => message.index = fields.varint()?,
-            (7, WIRE_LEN) => message.entries.push(read_entry(fields.length_delimited()?)?),
-            (8, WIRE_VARINT) => message.commit = fields.varint()?,
-            (10, WIRE_VARINT) => message.reject = fields.varint().filter(|n| *n <= 1)? == 1,
-            (11, WIRE_VARINT) => message.reject_hint = fields.varint()?,
-            (12, WIRE_LEN) => message.context = fields.length_delimited()?.shared(),
-            (13, WIRE_VARINT) => message.request_snapshot = fields.varint()?,
-            (15, WIRE_VARINT) => message.commit_term = fields.varint()?,
+            (1, WIRE_VARINT) => message.msg_type = fields.read_enum::<MessageType>()?,
+            (2, WIRE_VARINT) => message.to = fields.read_varint()?,
+            (3, WIRE_VARINT) => message.from = fields.read_varint()?,
+            (4, WIRE_VARINT) => message.term = fields.read_varint()?,
+            (5, WIRE_VARINT) => message.log_term = fields.read_varint()?,
+            (6, WIRE_VARINT) => message.index = fields.read_varint()?,
+            (7, WIRE_LENGTH_DELIMITED) => {
+                message.entries.push(read_entry(fields.read_length_delimited()?)?)
+            }
+            (8, WIRE_VARINT) => message.commit = fields.read_varint()?,
+            (10, WIRE_VARINT) => message.reject = fields.read_varint().filter(|n| *n <= 1)? == 1,
+            (11, WIRE_VARINT) => message.reject_hint = fields.read_varint()?,
+            (12, WIRE_LENGTH_DELIMITED) => {
+                message.context = fields.read_length_delimited()?.into_shared_bytes()
+            }
+            (13, WIRE_VARINT) => message.request_snapshot = fields.read_varint()?,
+            (15, WIRE_VARINT) => message.commit_term = fields.read_varint()?,
             _ => return None,
         }
     }
     Some(())
 }
 
-fn read_entry(mut fields: Fields<'_>) -> Option<Entry> {
+fn read_entry(mut fields: ProtoFieldReader<'_>) -> Option<Entry> {
     let mut entry = Entry::default();
-    while let Some(tag) = fields.tag() {
+    while let Some(tag) = fields.read_tag() {
         match tag {
-            (1, WIRE_VARINT) => entry.entry_type = fields.enum_value::<EntryType>()?,
-            (2, WIRE_VARINT) => entry.term = fields.varint()?,
-            (3, WIRE_VARINT) => entry.index = fields.varint()?,
-            (6, WIRE_LEN) => entry.context = fields.length_delimited()?.shared(),
+            (1, WIRE_VARINT) => entry.entry_type = fields.read_enum::<EntryType>()?,
+            (2, WIRE_VARINT) => entry.term = fields.read_varint()?,
+            (3, WIRE_VARINT) => entry.index = fields.read_varint()?,
+            (6, WIRE_LENGTH_DELIMITED) => {
+                entry.context = fields.read_length_delimited()?.into_shared_bytes()
+            }
             _ => return None,
         }
     }
@@ -129,18 +135,18 @@ fn read_entry(mut fields: Fields<'_>) -> Option<Entry> {
 }
 
 /// A field reader: the underlying buffer and the unread part of the message.
-struct Fields<'a>(&'a Bytes, &'a [u8]);
+struct ProtoFieldReader<'a>(&'a Bytes, &'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> ProtoFieldReader<'a> {
     /// Reads the next field number and wire type. Field numbers from 16 up have multi-byte tags and
     /// are misread as unknown fields.
-    fn tag(&mut self) -> Option<(u8, u8)> {
+    fn read_tag(&mut self) -> Option<(u8, u8)> {
         self.1.split_off_first().map(|tag| (tag >> 3, tag & 7))
     }
 
     /// Reads a varint of up to 63 bits.
     #[inline]
-    fn varint(&mut self) -> Option<u64> {
+    fn read_varint(&mut self) -> Option<u64> {
         let mut n = 0;
         for shift in (0..63).step_by(7) {
             let byte = *self.1.split_off_first()?;
@@ -152,16 +158,16 @@ impl<'a> Fields<'a> {
         None
     }
 
-    fn enum_value<E: ProtobufEnum>(&mut self) -> Option<E> {
-        E::from_i32(i32::try_from(self.varint()?).ok()?)
+    fn read_enum<E: ProtobufEnum>(&mut self) -> Option<E> {
+        E::from_i32(i32::try_from(self.read_varint()?).ok()?)
     }
 
-    fn length_delimited(&mut self) -> Option<Fields<'a>> {
-        let len = usize::try_from(self.varint()?).ok()?;
-        Some(Fields(self.0, self.1.split_off(..len)?))
+    fn read_length_delimited(&mut self) -> Option<ProtoFieldReader<'a>> {
+        let len = usize::try_from(self.read_varint()?).ok()?;
+        Some(ProtoFieldReader(self.0, self.1.split_off(..len)?))
     }
 
-    fn shared(self) -> Bytes {
+    fn into_shared_bytes(self) -> Bytes {
         self.0.slice_ref(self.1)
     }
 }
@@ -174,12 +180,12 @@ mod tests {
     use super::*;
 
     /// Generates numbers of every bit length, often zero.
-    fn numbers(count: usize) -> impl Strategy<Value = Vec<u64>> {
+    fn arb_numbers(count: usize) -> impl Strategy<Value = Vec<u64>> {
         vec((any::<u64>(), 0u32..90).prop_map(|(n, by)| n.checked_shr(by).unwrap_or(0)), count)
     }
 
-    fn entry() -> impl Strategy<Value = Entry> {
-        let parts = (0..3, numbers(2), vec(any::<u8>(), 0..200), 0..30);
+    fn arb_entry() -> impl Strategy<Value = Entry> {
+        let parts = (0..3, arb_numbers(2), vec(any::<u8>(), 0..200), 0..30);
         parts.prop_map(|(kind, n, context, rare)| Entry {
             entry_type: EntryType::from_i32(kind).unwrap(),
             term: n[0],
@@ -191,9 +197,10 @@ mod tests {
         })
     }
 
-    fn message() -> impl Strategy<Value = Message> {
+    fn arb_message() -> impl Strategy<Value = Message> {
         let kinds = proptest::sample::select(MessageType::values());
-        let parts = (kinds, numbers(10), vec(entry(), 0..3), vec(any::<u8>(), 0..20), 0..20);
+        let parts =
+            (kinds, arb_numbers(10), vec(arb_entry(), 0..3), vec(any::<u8>(), 0..20), 0..20);
         parts.prop_map(|(msg_type, n, entries, context, rare)| {
             let mut m = Message { msg_type, entries: entries.into(), ..Message::default() };
             (m.to, m.from, m.term, m.log_term, m.index) = (n[0], n[1], n[2], n[3], n[4]);
@@ -210,9 +217,9 @@ mod tests {
         })
     }
 
-    fn decode(bytes: &Bytes) -> Option<Message> {
+    fn decode_message(bytes: &Bytes) -> Option<Message> {
         let mut message = Message::default();
-        read(bytes, bytes, &mut message).then_some(message)
+        read_raft_message(bytes, bytes, &mut message).then_some(message)
     }
 
     proptest! {
@@ -220,18 +227,18 @@ mod tests {
 
         #[test]
         fn codec_matches_library_on_valid_and_corrupt_input(
-            message in message(),
+            message in arb_message(),
             damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..3),
         ) {
             let mut bytes = vec![7];
-            write(&mut bytes, &message);
+            write_raft_message(&mut bytes, &message);
             prop_assert_eq!(&bytes[1..], message.write_to_bytes().unwrap());
-            prop_assert_eq!(decode(&bytes[1..].to_vec().into()), Some(message));
+            prop_assert_eq!(decode_message(&bytes[1..].to_vec().into()), Some(message));
             for (at, byte) in damage {
                 *at.get_mut(&mut bytes) = byte;
             }
             let bytes = Bytes::from(bytes).slice(1..);
-            prop_assert_eq!(decode(&bytes), Message::parse_from_carllerche_bytes(&bytes).ok());
+            prop_assert_eq!(decode_message(&bytes), Message::parse_from_carllerche_bytes(&bytes).ok());
         }
     }
 
@@ -241,7 +248,10 @@ mod tests {
         let beat = Message { msg_type, to: 2, from: 1, term: 300, ..Message::default() };
         let bytes = Bytes::from(beat.write_to_bytes().unwrap());
         let mut read = Message::default();
-        assert!(has_fast_path(&beat) && read_fast(Fields(&bytes, &bytes), &mut read).is_some());
+        assert!(
+            has_fast_path(&beat)
+                && read_message_fast_path(ProtoFieldReader(&bytes, &bytes), &mut read).is_some()
+        );
         assert_eq!(read, beat);
     }
 }

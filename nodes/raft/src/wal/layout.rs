@@ -14,220 +14,235 @@ use std::collections::{BTreeMap, VecDeque};
 use host::Chunks;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
-use super::codec::{Encoder, HEADER, Owner, encode_conf};
+use super::codec::{RECORD_HEADER_LEN, WalBatchEncoder, WalOwner, encode_conf_state};
 use crate::log::{LogPosition, WalLocation};
 
 /// When a batch must be fsynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SyncMode {
+pub(crate) enum FsyncUrgency {
     /// Together with the next batch that needs an fsync.
-    Later,
+    WithNextFsync,
     /// On the regular fsync schedule for entries.
-    Cycle,
+    Scheduled,
     /// Immediately, because the batch records a vote or a snapshot that replaces the log.
     Now,
 }
 
 /// A job for the WAL writer. Jobs run in order.
-pub(crate) enum Job {
+pub(crate) enum WalJob {
     /// Appends one batch at exactly this offset.
-    Append { segment: u64, offset: u64, data: Chunks, seq: u64, sync: SyncMode },
+    Append { segment: u64, offset: u64, data: Chunks, batch_seq: u64, fsync_urgency: FsyncUrgency },
     /// Fsyncs the current segment and starts the next one with `data`.
-    Roll { segment: u64, data: Chunks },
+    RollSegment { segment: u64, data: Chunks },
     /// Removes segments, oldest first.
-    Remove { segments: Vec<u64> },
+    RemoveSegments { segments: Vec<u64> },
 }
 
 /// The metadata that decides when a segment can be removed.
-pub(crate) struct Segment {
+pub(crate) struct SegmentMeta {
     pub(crate) number: u64,
-    pub(crate) bytes: u64,
+    pub(crate) file_len: u64,
     /// The highest entry index ever written to this segment, per group.
-    pub(crate) last: BTreeMap<u32, u64>,
+    pub(crate) max_index_by_group: BTreeMap<u32, u64>,
 }
 
 /// The per-group state that is copied to the start of each segment.
 #[derive(Clone, Default)]
-pub(crate) struct CarriedState {
-    pub(crate) hard: HardState,
-    pub(crate) mark: Option<(LogPosition, ConfState)>,
+pub(crate) struct CarriedGroupState {
+    pub(crate) hard_state: HardState,
+    pub(crate) snapshot_mark: Option<(LogPosition, ConfState)>,
 }
 
 /// A hard state or snapshot mark in the current batch.
-enum StateUpdate {
-    Hard(HardState),
-    Mark(LogPosition, ConfState),
+enum CarriedStateUpdate {
+    HardState(HardState),
+    SnapshotMark(LogPosition, ConfState),
 }
 
 /// A newly started segment, for the `WalRolled` event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentRoll {
     pub(crate) segment: u64,
-    pub(crate) segments: u64,
-    pub(crate) bytes: u64,
+    pub(crate) segment_count: u64,
+    pub(crate) total_wal_bytes: u64,
 }
 
 /// Tracks the WAL's segments and builds the current batch.
-pub(crate) struct Layout {
-    limit: u64,
-    segments: VecDeque<Segment>,
-    carried: BTreeMap<u32, CarriedState>,
-    /// Updates to apply to `carried` when the batch is closed.
-    pending_updates: Vec<(u32, StateUpdate)>,
+pub(crate) struct WalLayout {
+    max_segment_bytes: u64,
+    segments: VecDeque<SegmentMeta>,
+    carried_state: BTreeMap<u32, CarriedGroupState>,
+    /// Updates to apply to `carried_state` when the batch is closed.
+    pending_state_updates: Vec<(u32, CarriedStateUpdate)>,
     salt: u32,
-    owner: Owner,
-    encoder: Encoder,
+    owner: WalOwner,
+    encoder: WalBatchEncoder,
     /// The group and index of the batch's last entry.
-    last: Option<(u32, u64)>,
-    seq: u64,
+    last_entry_in_batch: Option<(u32, u64)>,
+    last_batch_seq: u64,
     /// The batches not known to be durable, as (number, bytes, fsync mode), and their total size.
-    in_flight: VecDeque<(u64, u64, SyncMode)>,
-    in_flight_bytes: u64,
+    unsynced_batches: VecDeque<(u64, u64, FsyncUrgency)>,
+    unsynced_bytes: u64,
     /// Whether a segment has been started since boot.
     rolled_since_boot: bool,
     /// New segments for which no event has been emitted yet.
-    pub(crate) pending_rolls: Vec<SegmentRoll>,
+    pub(crate) unreported_rolls: Vec<SegmentRoll>,
     /// Jobs not yet handed to the writer.
-    pub(crate) jobs: Vec<Job>,
+    pub(crate) pending_jobs: Vec<WalJob>,
 }
 
-impl Layout {
+impl WalLayout {
     /// Creates a layout that continues after the recovered segments. New segments use `salt` and
     /// `owner`.
     pub(crate) fn new(
-        limit: u64,
-        segments: VecDeque<Segment>,
-        carried: BTreeMap<u32, CarriedState>,
+        max_segment_bytes: u64,
+        segments: VecDeque<SegmentMeta>,
+        carried_state: BTreeMap<u32, CarriedGroupState>,
         salt: u32,
-        owner: Owner,
-    ) -> Layout {
-        Layout {
-            limit,
+        owner: WalOwner,
+    ) -> WalLayout {
+        WalLayout {
+            max_segment_bytes,
             segments,
-            carried,
-            pending_updates: Vec::new(),
+            carried_state,
+            pending_state_updates: Vec::new(),
             salt,
             owner,
-            encoder: Encoder::new(salt),
-            last: None,
-            seq: 0,
-            in_flight: VecDeque::new(),
-            in_flight_bytes: 0,
+            encoder: WalBatchEncoder::new(salt),
+            last_entry_in_batch: None,
+            last_batch_seq: 0,
+            unsynced_batches: VecDeque::new(),
+            unsynced_bytes: 0,
             rolled_since_boot: false,
-            pending_rolls: Vec::new(),
-            jobs: Vec::new(),
+            unreported_rolls: Vec::new(),
+            pending_jobs: Vec::new(),
         }
     }
 
     /// The sequence number of the last closed batch.
-    pub(crate) fn seq(&self) -> u64 {
-        self.seq
+    pub(crate) fn last_batch_seq(&self) -> u64 {
+        self.last_batch_seq
     }
 
     /// The numbers of all segments.
-    pub(crate) fn segments(&self) -> Vec<u64> {
+    pub(crate) fn segment_numbers(&self) -> Vec<u64> {
         self.segments.iter().map(|s| s.number).collect()
     }
 
     /// Adds an entry to the batch and returns its end position.
-    pub(crate) fn entry(&mut self, group: u32, entry: &Entry, chain: u64) -> WalLocation {
-        self.make_room((entry.context.len() + entry.data.len()) as u64);
-        self.encoder.entry(group, entry, chain);
-        self.last = Some((group, entry.index));
+    pub(crate) fn add_entry(&mut self, group: u32, entry: &Entry, chain: u64) -> WalLocation {
+        self.roll_if_needed((entry.context.len() + entry.data.len()) as u64);
+        self.encoder.put_entry(group, entry, chain);
+        self.last_entry_in_batch = Some((group, entry.index));
         let segment = self.segments.back().expect("there is a current segment");
-        WalLocation { segment: segment.number, end: segment.bytes + self.encoder.len() }
+        WalLocation { segment: segment.number, end_offset: segment.file_len + self.encoder.len() }
     }
 
-    pub(crate) fn hard(&mut self, group: u32, hard: &HardState) {
-        self.make_room(0);
-        self.encoder.hard(group, hard);
-        self.pending_updates.push((group, StateUpdate::Hard(hard.clone())));
+    pub(crate) fn add_hard_state(&mut self, group: u32, hard: &HardState) {
+        self.roll_if_needed(0);
+        self.encoder.put_hard_state(group, hard);
+        self.pending_state_updates.push((group, CarriedStateUpdate::HardState(hard.clone())));
     }
 
-    pub(crate) fn mark(&mut self, group: u32, mark: LogPosition, conf: &ConfState) {
-        self.make_room(encode_conf(conf).len() as u64);
-        self.encoder.mark(group, mark, conf);
-        self.pending_updates.push((group, StateUpdate::Mark(mark, conf.clone())));
+    pub(crate) fn add_snapshot_mark(&mut self, group: u32, mark: LogPosition, conf: &ConfState) {
+        self.roll_if_needed(encode_conf_state(conf).len() as u64);
+        self.encoder.put_snapshot_mark(group, mark, conf);
+        self.pending_state_updates
+            .push((group, CarriedStateUpdate::SnapshotMark(mark, conf.clone())));
     }
 
     /// Starts a segment if none has been started since boot, or if a record with `len` bytes after
     /// its header does not fit into the current one. A segment without entries accepts any record.
-    fn make_room(&mut self, len: u64) {
-        let limit = self.limit;
+    fn roll_if_needed(&mut self, len: u64) {
+        let limit = self.max_segment_bytes;
         let batch = self.encoder.len();
-        let full = |s: &Segment| {
-            let has_entries = self.last.is_some() || !s.last.is_empty();
-            has_entries && s.bytes + batch + HEADER as u64 + len > limit
+        let full = |s: &SegmentMeta| {
+            let has_entries =
+                self.last_entry_in_batch.is_some() || !s.max_index_by_group.is_empty();
+            has_entries && s.file_len + batch + RECORD_HEADER_LEN as u64 + len > limit
         };
         if self.rolled_since_boot && !self.segments.back().is_none_or(full) {
             return;
         }
         if batch > 0 {
             // The writer fsyncs a segment before it starts the next one.
-            self.close_batch(SyncMode::Later);
+            self.close_batch(FsyncUrgency::WithNextFsync);
         }
-        self.roll();
+        self.roll_segment();
     }
 
     /// Closes the batch, assigns its sequence number and queues it for the writer.
-    pub(crate) fn close_batch(&mut self, sync: SyncMode) {
+    pub(crate) fn close_batch(&mut self, fsync_urgency: FsyncUrgency) {
         let len = self.encoder.len();
         assert!(len > 0, "cannot close an empty batch");
         let data = self.encoder.finish();
-        for (group, update) in self.pending_updates.drain(..) {
-            let carried = self.carried.entry(group).or_default();
+        for (group, update) in self.pending_state_updates.drain(..) {
+            let carried = self.carried_state.entry(group).or_default();
             match update {
-                StateUpdate::Hard(hard) => carried.hard = hard,
-                StateUpdate::Mark(mark, conf) => carried.mark = Some((mark, conf)),
+                CarriedStateUpdate::HardState(hard) => carried.hard_state = hard,
+                CarriedStateUpdate::SnapshotMark(mark, conf) => {
+                    carried.snapshot_mark = Some((mark, conf))
+                }
             }
         }
         let segment = self.segments.back_mut().expect("there is a current segment");
         let number = segment.number;
-        let offset = segment.bytes;
-        segment.bytes += len;
-        if let Some((group, index)) = self.last.take() {
-            let greatest = segment.last.entry(group).or_default();
+        let offset = segment.file_len;
+        segment.file_len += len;
+        if let Some((group, index)) = self.last_entry_in_batch.take() {
+            let greatest = segment.max_index_by_group.entry(group).or_default();
             *greatest = index.max(*greatest);
         }
-        self.seq += 1;
-        self.in_flight.push_back((self.seq, len, sync));
-        self.in_flight_bytes += len;
-        self.encoder.set_unsynced_bytes(self.in_flight_bytes);
-        self.jobs.push(Job::Append { segment: number, offset, data, seq: self.seq, sync });
+        self.last_batch_seq += 1;
+        self.unsynced_batches.push_back((self.last_batch_seq, len, fsync_urgency));
+        self.unsynced_bytes += len;
+        self.encoder.set_unsynced_bytes(self.unsynced_bytes);
+        self.pending_jobs.push(WalJob::Append {
+            segment: number,
+            offset,
+            data,
+            batch_seq: self.last_batch_seq,
+            fsync_urgency,
+        });
     }
 
     /// Records that the writer has finished all batches up to `seq`. They are durable up to the
     /// last one that required an fsync.
-    pub(crate) fn persisted(&mut self, seq: u64) {
+    pub(crate) fn mark_persisted(&mut self, seq: u64) {
         let synced = self
-            .in_flight
+            .unsynced_batches
             .iter()
-            .rfind(|(number, _, sync)| *sync > SyncMode::Later && *number <= seq);
+            .rfind(|(number, _, sync)| *sync > FsyncUrgency::WithNextFsync && *number <= seq);
         let Some(synced) = synced.map(|(number, ..)| *number) else { return };
-        while let Some((_, len, _)) = self.in_flight.pop_front_if(|(number, ..)| *number <= synced)
+        while let Some((_, len, _)) =
+            self.unsynced_batches.pop_front_if(|(number, ..)| *number <= synced)
         {
-            self.in_flight_bytes -= len;
+            self.unsynced_bytes -= len;
         }
-        self.encoder.set_unsynced_bytes(self.in_flight_bytes);
+        self.encoder.set_unsynced_bytes(self.unsynced_bytes);
     }
 
-    fn roll(&mut self) {
+    fn roll_segment(&mut self) {
         self.rolled_since_boot = true;
         let number = self.segments.back().map_or(1, |s| s.number + 1);
-        let mut encoder = Encoder::new(self.salt);
-        encoder.segment(number, self.owner);
-        for (group, carried) in &self.carried {
-            encoder.hard(*group, &carried.hard);
-            if let Some((mark, conf)) = &carried.mark {
-                encoder.mark(*group, *mark, conf);
+        let mut encoder = WalBatchEncoder::new(self.salt);
+        encoder.put_segment_header(number, self.owner);
+        for (group, carried) in &self.carried_state {
+            encoder.put_hard_state(*group, &carried.hard_state);
+            if let Some((mark, conf)) = &carried.snapshot_mark {
+                encoder.put_snapshot_mark(*group, *mark, conf);
             }
         }
-        let bytes = encoder.len();
-        self.jobs.push(Job::Roll { segment: number, data: encoder.finish() });
-        self.segments.push_back(Segment { number, bytes, last: BTreeMap::new() });
-        let segments = self.segments.len() as u64;
-        let bytes = self.segments.iter().map(|s| s.bytes).sum();
-        self.pending_rolls.push(SegmentRoll { segment: number, segments, bytes });
+        let file_len = encoder.len();
+        self.pending_jobs.push(WalJob::RollSegment { segment: number, data: encoder.finish() });
+        self.segments.push_back(SegmentMeta {
+            number,
+            file_len,
+            max_index_by_group: BTreeMap::new(),
+        });
+        let segment_count = self.segments.len() as u64;
+        let total_wal_bytes = self.segments.iter().map(|s| s.file_len).sum();
+        self.unreported_rolls.push(SegmentRoll { segment: number, segment_count, total_wal_bytes });
     }
 
     /// Removes the oldest segments whose entries are all covered by their groups' durable
@@ -236,27 +251,30 @@ impl Layout {
         let mut removed = Vec::new();
         let mut bytes = 0;
         while self.segments.len() > 1
-            && self.segments[0].last.iter().all(|(group, last)| *last <= durable(*group))
+            && self.segments[0]
+                .max_index_by_group
+                .iter()
+                .all(|(group, last)| *last <= durable(*group))
         {
             let segment = self.segments.pop_front().expect("counted above");
-            bytes += segment.bytes;
+            bytes += segment.file_len;
             removed.push(segment.number);
         }
         if removed.is_empty() {
             return None;
         }
-        self.jobs.push(Job::Remove { segments: removed });
+        self.pending_jobs.push(WalJob::RemoveSegments { segments: removed });
         Some((self.segments[0].number, bytes))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::codec::{Record, decode};
+    use super::super::codec::{WalRecord, decode_record};
     use super::*;
     use proptest::prelude::*;
 
-    fn entry(index: u64) -> Entry {
+    fn test_entry(index: u64) -> Entry {
         let mut e = Entry::default();
         (e.index, e.term) = (index, 1);
         e.data = vec![1; 300].into();
@@ -265,43 +283,45 @@ mod tests {
 
     #[test]
     fn full_segment_rolls_and_snapshot_removes_old_ones() {
-        let mut layout = Layout::new(1000, VecDeque::new(), BTreeMap::new(), 5, Owner::default());
+        let mut layout =
+            WalLayout::new(1000, VecDeque::new(), BTreeMap::new(), 5, WalOwner::default());
         let mut rolled = 0;
         for index in 1..=10 {
-            let place = layout.entry(1, &entry(index), index);
-            layout.close_batch(SyncMode::Cycle);
-            assert_eq!(layout.seq(), index);
-            assert!(place.end <= 1000);
-            rolled += layout.pending_rolls.drain(..).count();
+            let place = layout.add_entry(1, &test_entry(index), index);
+            layout.close_batch(FsyncUrgency::Scheduled);
+            assert_eq!(layout.last_batch_seq(), index);
+            assert!(place.end_offset <= 1000);
+            rolled += layout.unreported_rolls.drain(..).count();
         }
         assert!(rolled >= 4, "{rolled} segments");
         assert_eq!(layout.compact(|_| 1), None);
         let (first, bytes) = layout.compact(|_| 5).unwrap();
         assert!(first > 1 && bytes > 0);
-        assert!(layout.segments[0].last[&1] > 5);
+        assert!(layout.segments[0].max_index_by_group[&1] > 5);
     }
 
     #[test]
     fn segment_starts_with_state_from_before_its_first_batch() {
-        let mut layout = Layout::new(1000, VecDeque::new(), BTreeMap::new(), 5, Owner::default());
+        let mut layout =
+            WalLayout::new(1000, VecDeque::new(), BTreeMap::new(), 5, WalOwner::default());
         for commit in 1..=2 {
             let hard = HardState { commit, ..HardState::default() };
-            layout.entry(1, &Entry { data: vec![1; 900].into(), ..entry(commit) }, commit);
-            layout.hard(1, &hard);
-            layout.close_batch(SyncMode::Cycle);
+            layout.add_entry(1, &Entry { data: vec![1; 900].into(), ..test_entry(commit) }, commit);
+            layout.add_hard_state(1, &hard);
+            layout.close_batch(FsyncUrgency::Scheduled);
         }
-        let begins = layout.jobs.iter().filter_map(|job| match job {
-            Job::Roll { data, .. } => Some(data),
+        let begins = layout.pending_jobs.iter().filter_map(|job| match job {
+            WalJob::RollSegment { data, .. } => Some(data),
             _ => None,
         });
         let commits = begins.map(|data| {
-            let mut reader = crate::rope::Reader::new(data);
+            let mut reader = crate::rope::RopeReader::new(data);
             let mut records = Vec::new();
-            while let Some(record) = decode(&mut reader, 5).unwrap() {
+            while let Some(record) = decode_record(&mut reader, 5).unwrap() {
                 records.push(record);
             }
             match records.pop() {
-                Some(Record::Hard { hard, .. }) => Some(hard.commit),
+                Some(WalRecord::HardState { hard_state, .. }) => Some(hard_state.commit),
                 _ => None,
             }
         });
@@ -317,40 +337,40 @@ mod tests {
             batches in prop::collection::vec(prop::collection::vec(0usize..1300, 1..9), 1..9),
         ) {
             let mut layout =
-                Layout::new(1000, VecDeque::new(), BTreeMap::new(), 5, Owner::default());
+                WalLayout::new(1000, VecDeque::new(), BTreeMap::new(), 5, WalOwner::default());
             let mut index = 0;
             let mut places = Vec::new();
             for batch in batches {
                 for len in batch {
                     index += 1;
                     let data: bytes::Bytes = vec![1; len].into();
-                    let context = crate::chain::prefix_crc(&[], crc32fast::hash(&data));
-                    let entry = Entry { data, context, ..entry(index) };
-                    places.push((index, layout.entry(1, &entry, index)));
+                    let context = crate::chain::prefix_with_crc(&[], crc32fast::hash(&data));
+                    let entry = Entry { data, context, ..test_entry(index) };
+                    places.push((index, layout.add_entry(1, &entry, index)));
                 }
-                layout.hard(1, &HardState { commit: index, ..HardState::default() });
-                layout.close_batch(SyncMode::Cycle);
+                layout.add_hard_state(1, &HardState { commit: index, ..HardState::default() });
+                layout.close_batch(FsyncUrgency::Scheduled);
             }
             let mut files: BTreeMap<u64, Chunks> = BTreeMap::new();
-            for job in &layout.jobs {
+            for job in &layout.pending_jobs {
                 match job {
-                    Job::Roll { segment, data } => drop(files.insert(*segment, data.clone())),
-                    Job::Append { segment, offset, data, .. } => {
+                    WalJob::RollSegment { segment, data } => drop(files.insert(*segment, data.clone())),
+                    WalJob::Append { segment, offset, data, .. } => {
                         let file = files.get_mut(segment).expect("the segment was started");
                         prop_assert_eq!(file.len(), *offset);
                         file.extend(data);
                     }
-                    Job::Remove { .. } => {}
+                    WalJob::RemoveSegments { .. } => {}
                 }
             }
             let mut found = Vec::new();
             for (segment, file) in &files {
-                let mut reader = crate::rope::Reader::new(file);
+                let mut reader = crate::rope::RopeReader::new(file);
                 let mut entries = 0;
-                while let Some(record) = decode(&mut reader, 5).unwrap() {
-                    if let Record::Entry { entry, .. } = record {
-                        let end = reader.position();
-                        found.push((entry.index, WalLocation { segment: *segment, end }));
+                while let Some(record) = decode_record(&mut reader, 5).unwrap() {
+                    if let WalRecord::Entry { entry, .. } = record {
+                        let end_offset = reader.position();
+                        found.push((entry.index, WalLocation { segment: *segment, end_offset }));
                         entries += 1;
                     }
                 }

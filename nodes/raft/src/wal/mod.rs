@@ -8,9 +8,9 @@ pub(crate) mod layout;
 pub(crate) mod recover;
 pub(crate) mod writer;
 
-use host::Class;
+use host::IoClass;
 
 /// The I/O class of all WAL writes and fsyncs.
-pub(crate) const WAL: Class = Class("wal");
+pub(crate) const WAL_IO_CLASS: IoClass = IoClass("wal");
 /// The temporary name of a new segment until its initial records are durable.
-pub(crate) const NEW_SEGMENT_PATH: &str = "wal/new";
+pub(crate) const TEMP_SEGMENT_PATH: &str = "wal/new";

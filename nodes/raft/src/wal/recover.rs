@@ -15,102 +15,107 @@ use std::io;
 use host::{Chunks, Disk, File, OpenMode};
 use raft::eraftpb::{ConfState, HardState};
 
-use super::codec::{Owner, Record, RecordError, decode, decode_with, known_durable, was_durable};
-use super::layout::{CarriedState, Layout, Segment};
-use super::{NEW_SEGMENT_PATH, WAL};
-use crate::chain::chain_entry;
+use super::codec::{
+    WalOwner, WalRecord, WalRecordError, decode_record, decode_record_with, known_durable_len,
+    was_offset_durable,
+};
+use super::layout::{CarriedGroupState, SegmentMeta, WalLayout};
+use super::{TEMP_SEGMENT_PATH, WAL_IO_CLASS};
+use crate::chain::chain_hash_after;
 use crate::event::wal_file;
-use crate::format::foreign;
-use crate::log::{LogPosition, LogStore, Slot, WalLocation};
-use crate::plants::Plants;
-use crate::rope::Reader;
+use crate::format::unknown_format_error;
+use crate::log::{LogPosition, LogStore, StoredEntry, WalLocation};
+use crate::plants::InjectedBugs;
+use crate::rope::RopeReader;
 
 /// The state recovered from disk.
-pub(crate) struct Recovered {
-    pub(crate) layout: Layout,
+pub(crate) struct RecoveredWal {
+    pub(crate) layout: WalLayout,
     pub(crate) logs: BTreeMap<u32, LogStore>,
     /// The segment, offset and length of the truncated tail, if any.
-    pub(crate) truncated: Option<(u64, u64, u64)>,
+    pub(crate) truncated_tail: Option<(u64, u64, u64)>,
 }
 
 /// The state of one group during replay.
 #[derive(Default)]
-struct Replay {
+struct GroupReplay {
     /// The position before the first slot. It is unknown if the log starts in the middle.
-    before: Option<LogPosition>,
-    first: u64,
-    slots: VecDeque<Slot>,
-    hard: HardState,
-    mark: Option<(LogPosition, ConfState)>,
+    position_before_first: Option<LogPosition>,
+    first_index: u64,
+    stored_entries: VecDeque<StoredEntry>,
+    hard_state: HardState,
+    snapshot_mark: Option<(LogPosition, ConfState)>,
     /// For the injected bug `replaced_end_returns`: the entries that followed an overwritten entry.
-    replaced: Option<VecDeque<Slot>>,
+    overwritten_suffix: Option<VecDeque<StoredEntry>>,
 }
 
-impl Replay {
-    fn last(&self) -> u64 {
-        self.first + self.slots.len() as u64 - 1
+impl GroupReplay {
+    fn last_index(&self) -> u64 {
+        self.first_index + self.stored_entries.len() as u64 - 1
     }
 
-    fn entry(&mut self, slot: Slot) -> Result<(), RecordError> {
+    fn replay_entry(&mut self, slot: StoredEntry) -> Result<(), WalRecordError> {
         let index = slot.entry.index;
-        if self.slots.is_empty() && self.first == 0 && index == 1 {
-            (self.before, self.first) = (Some(LogPosition::START), 1);
+        if self.stored_entries.is_empty() && self.first_index == 0 && index == 1 {
+            (self.position_before_first, self.first_index) = (Some(LogPosition::START), 1);
         }
-        let continues = self.first > 0 && index >= self.first && index <= self.last() + 1;
+        let continues =
+            self.first_index > 0 && index >= self.first_index && index <= self.last_index() + 1;
         if !continues {
-            if self.first > 0 && index > self.last() && !self.slots.is_empty() {
-                return Err(RecordError::Corrupt("gap in the entry indices"));
+            if self.first_index > 0 && index > self.last_index() && !self.stored_entries.is_empty()
+            {
+                return Err(WalRecordError::Corrupt("gap in the entry indices"));
             }
-            self.slots.clear();
-            (self.before, self.first) = (None, index);
+            self.stored_entries.clear();
+            (self.position_before_first, self.first_index) = (None, index);
         }
         self.keep_entries_after(index);
-        self.slots.truncate((index - self.first) as usize);
-        let before = match self.slots.back() {
-            Some(slot) => Some(slot.chain),
-            None => self.before.map(|m| m.chain),
+        self.stored_entries.truncate((index - self.first_index) as usize);
+        let before = match self.stored_entries.back() {
+            Some(slot) => Some(slot.chain_hash),
+            None => self.position_before_first.map(|m| m.chain_hash),
         };
-        if before.is_some_and(|before| chain_entry(before, &slot.entry) != slot.chain) {
-            return Err(RecordError::Corrupt("entry does not match the hash chain"));
+        if before.is_some_and(|before| chain_hash_after(before, &slot.entry) != slot.chain_hash) {
+            return Err(WalRecordError::Corrupt("entry does not match the hash chain"));
         }
-        self.slots.push_back(slot);
+        self.stored_entries.push_back(slot);
         Ok(())
     }
 
     /// Injected bug: keeps the entries after `index`, so that an entry overwrites only its own
     /// index, as if the log were a map.
     fn keep_entries_after(&mut self, index: u64) {
-        let Some(replaced) = &mut self.replaced else { return };
+        let Some(replaced) = &mut self.overwritten_suffix else { return };
         replaced.retain(|slot| slot.entry.index > index);
-        let split = self.slots.partition_point(|slot| slot.entry.index <= index);
-        if split < self.slots.len() {
-            *replaced = self.slots.split_off(split);
+        let split = self.stored_entries.partition_point(|slot| slot.entry.index <= index);
+        if split < self.stored_entries.len() {
+            *replaced = self.stored_entries.split_off(split);
         }
     }
 
-    fn snapshot(&mut self, mark: LogPosition, conf: ConfState) {
+    fn replay_snapshot_mark(&mut self, mark: LogPosition, conf: ConfState) {
         let term_at = |index: u64| {
-            let offset = index.checked_sub(self.first)?;
-            self.slots.get(offset as usize).map(|s| s.entry.term)
+            let offset = index.checked_sub(self.first_index)?;
+            self.stored_entries.get(offset as usize).map(|s| s.entry.term)
         };
-        let precedes_log = self.first > 0 && mark.index < self.first;
+        let precedes_log = self.first_index > 0 && mark.index < self.first_index;
         if !precedes_log && term_at(mark.index) != Some(mark.term) {
-            self.slots.clear();
-            (self.before, self.first) = (Some(mark), mark.index + 1);
-        } else if self.first > 0 && mark.index + 1 == self.first {
-            self.before = Some(mark);
+            self.stored_entries.clear();
+            (self.position_before_first, self.first_index) = (Some(mark), mark.index + 1);
+        } else if self.first_index > 0 && mark.index + 1 == self.first_index {
+            self.position_before_first = Some(mark);
         }
-        self.mark = Some((mark, conf));
+        self.snapshot_mark = Some((mark, conf));
     }
 
-    fn finish(mut self, initial_conf: &ConfState) -> Result<LogStore, String> {
-        let mut replaced = self.replaced.take().unwrap_or_default();
-        if replaced.front().is_some_and(|slot| slot.entry.index == self.last() + 1) {
-            self.slots.append(&mut replaced);
+    fn into_log_store(mut self, initial_conf: &ConfState) -> Result<LogStore, String> {
+        let mut replaced = self.overwritten_suffix.take().unwrap_or_default();
+        if replaced.front().is_some_and(|slot| slot.entry.index == self.last_index() + 1) {
+            self.stored_entries.append(&mut replaced);
         }
         let mut log = LogStore::new(initial_conf.clone());
-        let (mark, conf) = self.mark.unwrap_or((LogPosition::START, initial_conf.clone()));
-        let first = self.first.max(1);
+        let (mark, conf) = self.snapshot_mark.unwrap_or((LogPosition::START, initial_conf.clone()));
+        let first = self.first_index.max(1);
         if first > mark.index + 1 {
             return Err(format!(
                 "the log begins at {first}, but the snapshot ends at {}",
@@ -118,26 +123,26 @@ impl Replay {
             ));
         }
         log.set_recovered_snapshot(mark, conf);
-        let unknown = self.before.is_none() && first > 1;
-        log.restart_after(match self.before {
+        let unknown = self.position_before_first.is_none() && first > 1;
+        log.reset_to(match self.position_before_first {
             Some(before) => before,
-            None if unknown => LogPosition { index: first - 1, term: 0, chain: 0 },
+            None if unknown => LogPosition { index: first - 1, term: 0, chain_hash: 0 },
             None => LogPosition::START,
         });
-        log.adopt(self.slots);
+        log.set_recovered_entries(self.stored_entries);
         if unknown {
             log.compact_to(first);
         }
-        let mut hard = self.hard;
-        hard.commit = hard.commit.max(mark.index).max(log.committed_by_changes());
+        let mut hard = self.hard_state;
+        hard.commit = hard.commit.max(mark.index).max(log.commit_implied_by_changes());
         // A commit index is written after its entries, either to their segment or, once that is
         // durable, to a later one. A power loss leaves a prefix of a file, so the index cannot
         // survive without the entries. Lowering it would hide the loss of committed entries.
-        if hard.commit > log.last() {
+        if hard.commit > log.last_entry_index() {
             return Err(format!(
                 "the commit index is {}, but the log ends at {}",
                 hard.commit,
-                log.last()
+                log.last_entry_index()
             ));
         }
         log.set_hard_state(hard);
@@ -145,16 +150,16 @@ impl Replay {
     }
 }
 
-fn damaged(segment: u64, offset: u64, why: &str) -> io::Error {
+fn corrupt_segment_error(segment: u64, offset: u64, why: &str) -> io::Error {
     let text = format!("{} is damaged at byte {offset}: {why}", wal_file(segment));
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-fn record_error(segment: u64, offset: u64, error: &RecordError) -> io::Error {
+fn bad_record_error(segment: u64, offset: u64, error: &WalRecordError) -> io::Error {
     match error {
-        RecordError::Corrupt(why) => damaged(segment, offset, why),
-        RecordError::UnknownFormat => {
-            foreign(format!("the record at byte {offset} of {}", wal_file(segment)))
+        WalRecordError::Corrupt(why) => corrupt_segment_error(segment, offset, why),
+        WalRecordError::UnknownFormat => {
+            unknown_format_error(format!("the record at byte {offset} of {}", wal_file(segment)))
         }
     }
 }
@@ -164,7 +169,7 @@ fn record_error(segment: u64, offset: u64, error: &RecordError) -> io::Error {
 async fn list_segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
     let mut numbers = Vec::new();
     for name in disk.list("wal/").await? {
-        if name == NEW_SEGMENT_PATH {
+        if name == TEMP_SEGMENT_PATH {
             continue;
         }
         let digits = name.strip_prefix("wal/").unwrap_or(&name);
@@ -181,10 +186,10 @@ async fn list_segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
 
 /// Rejects another node's log before anything in its directory is changed. Using it would violate
 /// that node's votes and acknowledgements.
-fn check_owner(stored: Owner, own: Owner) -> io::Result<()> {
-    let owner_id = stored.member;
-    let own_id = own.member;
-    let text = match (stored.cluster == own.cluster, owner_id == own_id) {
+fn check_wal_owner(stored: WalOwner, own: WalOwner) -> io::Result<()> {
+    let owner_id = stored.member_id;
+    let own_id = own.member_id;
+    let text = match (stored.cluster_hash == own.cluster_hash, owner_id == own_id) {
         (true, true) => return Ok(()),
         // This is far more likely the same node with a longer member list than a node with the same
         // id in another cluster.
@@ -205,66 +210,85 @@ fn check_owner(stored: Owner, own: Owner) -> io::Result<()> {
 
 /// Reads all segments. `initial_conf` is the membership of a group with no stored state. New
 /// segments will use `salt` and `owner`. Needs no free disk space.
-pub(crate) async fn recover(
+pub(crate) async fn recover_wal(
     disk: &Disk,
     limit: u64,
     groups: &[u32],
     initial_conf: &ConfState,
-    (salt, owner): (u32, Owner),
-    plants: Plants,
-) -> io::Result<Recovered> {
-    let new_replay = || Replay {
-        replaced: plants.replaced_end_returns.then(VecDeque::new),
-        ..Replay::default()
+    (salt, owner): (u32, WalOwner),
+    plants: InjectedBugs,
+) -> io::Result<RecoveredWal> {
+    let new_replay = || GroupReplay {
+        overwritten_suffix: plants.replaced_end_returns.then(VecDeque::new),
+        ..GroupReplay::default()
     };
-    let mut replay: BTreeMap<u32, Replay> = groups.iter().map(|g| (*g, new_replay())).collect();
+    let mut replay: BTreeMap<u32, GroupReplay> =
+        groups.iter().map(|g| (*g, new_replay())).collect();
     let mut found = VecDeque::new();
-    let mut truncated = None;
+    let mut truncated_tail = None;
     let (stale, numbers) = list_segments(disk).await?;
     for (at, number) in numbers.iter().enumerate() {
         let is_last = at + 1 == numbers.len();
         let file = disk.open(&wal_file(*number), OpenMode::Existing).await?;
         let rope = file.read_at(0, file.len().await?).await?;
-        let mut segment = Segment { number: *number, bytes: rope.len(), last: BTreeMap::new() };
-        if let Ok(Some(Record::Segment { owner: stored, .. })) = decode(&mut Reader::new(&rope), 0)
+        let mut segment = SegmentMeta {
+            number: *number,
+            file_len: rope.len(),
+            max_index_by_group: BTreeMap::new(),
+        };
+        if let Ok(Some(WalRecord::SegmentHeader { owner: stored, .. })) =
+            decode_record(&mut RopeReader::new(&rope), 0)
         {
-            check_owner(stored, owner)?;
+            check_wal_owner(stored, owner)?;
         }
         let verify = !plants.torn_record_accepted;
         let mut ends_log = is_last;
-        if let Err((offset, error)) = read_segment(&rope, verify, &mut segment, &mut replay) {
-            let torn =
-                is_last && error != RecordError::UnknownFormat && !was_durable(&rope, offset);
+        if let Err((offset, error)) = replay_segment(&rope, verify, &mut segment, &mut replay) {
+            let torn = is_last
+                && error != WalRecordError::UnknownFormat
+                && !was_offset_durable(&rope, offset);
             if !torn && !plants.bad_record_ends_log {
-                return Err(record_error(*number, offset, &error));
+                return Err(bad_record_error(*number, offset, &error));
             }
             ends_log = true;
-            truncated = Some((*number, offset, rope.len() - offset));
-            segment.bytes = offset;
+            truncated_tail = Some((*number, offset, rope.len() - offset));
+            segment.file_len = offset;
             file.truncate(offset).await?;
         }
-        if segment.bytes == 0 {
+        if segment.file_len == 0 {
             if !ends_log {
-                return Err(damaged(*number, 0, "the segment is empty but is not the last one"));
+                return Err(corrupt_segment_error(
+                    *number,
+                    0,
+                    "the segment is empty but is not the last one",
+                ));
             }
             disk.remove(&wal_file(*number)).await?;
             continue;
         }
         if ends_log {
-            make_durable(disk, &file, &rope.slice(0, segment.bytes), plants).await?;
+            make_segment_durable(disk, &file, &rope.slice(0, segment.file_len), plants).await?;
         }
         found.push_back(segment);
         if ends_log {
             // Later segments exist here only with an injected bug.
-            remove_all(disk, &numbers[at + 1..]).await?;
+            remove_segments(disk, &numbers[at + 1..]).await?;
             break;
         }
     }
     let carried = replay
         .iter()
-        .map(|(g, r)| (*g, CarriedState { hard: r.hard.clone(), mark: r.mark.clone() }))
+        .map(|(g, r)| {
+            (
+                *g,
+                CarriedGroupState {
+                    hard_state: r.hard_state.clone(),
+                    snapshot_mark: r.snapshot_mark.clone(),
+                },
+            )
+        })
         .collect();
-    let finish = |(group, replay): (u32, Replay)| match replay.finish(initial_conf) {
+    let finish = |(group, replay): (u32, GroupReplay)| match replay.into_log_store(initial_conf) {
         Ok(log) => Ok((group, log)),
         Err(why) => {
             let text = format!("cannot recover the log of group {group}: {why}");
@@ -273,11 +297,15 @@ pub(crate) async fn recover(
     };
     let logs = replay.into_iter().map(finish).collect::<io::Result<_>>()?;
     // Remove stale segments only after recovery has succeeded without them.
-    remove_all(disk, &stale).await?;
-    Ok(Recovered { layout: Layout::new(limit, found, carried, salt, owner), logs, truncated })
+    remove_segments(disk, &stale).await?;
+    Ok(RecoveredWal {
+        layout: WalLayout::new(limit, found, carried, salt, owner),
+        logs,
+        truncated_tail,
+    })
 }
 
-async fn remove_all(disk: &Disk, segments: &[u64]) -> io::Result<()> {
+async fn remove_segments(disk: &Disk, segments: &[u64]) -> io::Result<()> {
     for number in segments {
         disk.remove(&wal_file(*number)).await?;
     }
@@ -285,73 +313,74 @@ async fn remove_all(disk: &Disk, segments: &[u64]) -> io::Result<()> {
 }
 
 /// Makes the last segment, which holds `contents`, and its directory entry durable.
-async fn make_durable(
+async fn make_segment_durable(
     disk: &Disk,
     file: &File,
     contents: &Chunks,
-    plants: Plants,
+    plants: InjectedBugs,
 ) -> io::Result<()> {
     let end = contents.len();
-    let known = known_durable(contents, end);
+    let known = known_durable_len(contents, end);
     let tail = contents.slice(known, end - known);
     if plants.recovery_rewrites_tail {
-        file.write_at(WAL, vec![(known, tail)]).await?;
-        file.sync(WAL).await?;
+        file.write_at(WAL_IO_CLASS, vec![(known, tail)]).await?;
+        file.sync(WAL_IO_CLASS).await?;
     } else if plants.recovery_trusts_fsync {
-        file.sync(WAL).await?;
+        file.sync(WAL_IO_CLASS).await?;
     } else {
-        file.make_durable(WAL, known, &tail).await?;
+        file.make_durable(WAL_IO_CLASS, known, &tail).await?;
     }
     disk.sync_dir().await
 }
 
 /// Replays one segment. On a bad record, returns its offset and the error; all earlier records have
 /// been replayed.
-fn read_segment(
+fn replay_segment(
     rope: &Chunks,
     verify: bool,
-    segment: &mut Segment,
-    replay: &mut BTreeMap<u32, Replay>,
-) -> Result<(), (u64, RecordError)> {
-    let mut reader = Reader::new(rope);
+    segment: &mut SegmentMeta,
+    replay: &mut BTreeMap<u32, GroupReplay>,
+) -> Result<(), (u64, WalRecordError)> {
+    let mut reader = RopeReader::new(rope);
     let mut salt = 0;
     loop {
         let offset = reader.position();
         let with_offset = |error| (offset, error);
-        let Some(record) = decode_with(&mut reader, salt, verify).map_err(with_offset)? else {
+        let Some(record) = decode_record_with(&mut reader, salt, verify).map_err(with_offset)?
+        else {
             return Ok(());
         };
-        let is_segment_header = matches!(record, Record::Segment { .. });
+        let is_segment_header = matches!(record, WalRecord::SegmentHeader { .. });
         if is_segment_header != (offset == 0) {
-            return Err(with_offset(RecordError::Corrupt(
+            return Err(with_offset(WalRecordError::Corrupt(
                 "the segment header is missing or misplaced",
             )));
         }
         match record {
-            Record::Segment { segment: number, salt: stored, .. } => {
+            WalRecord::SegmentHeader { segment: number, salt: stored, .. } => {
                 if number != segment.number {
-                    return Err(with_offset(RecordError::Corrupt(
+                    return Err(with_offset(WalRecordError::Corrupt(
                         "the segment number does not match the file name",
                     )));
                 }
                 salt = stored;
             }
-            Record::Entry { group, entry, chain } => {
-                let greatest = segment.last.entry(group).or_default();
+            WalRecord::Entry { group, entry, chain_hash } => {
+                let greatest = segment.max_index_by_group.entry(group).or_default();
                 *greatest = entry.index.max(*greatest);
-                let place = WalLocation { segment: segment.number, end: reader.position() };
-                let slot = Slot { entry, chain, location: place };
-                replay.entry(group).or_default().entry(slot).map_err(with_offset)?;
+                let place = WalLocation { segment: segment.number, end_offset: reader.position() };
+                let slot = StoredEntry { entry, chain_hash, wal_location: place };
+                replay.entry(group).or_default().replay_entry(slot).map_err(with_offset)?;
             }
-            Record::Hard { group, hard } => {
-                let known = &mut replay.entry(group).or_default().hard;
-                if hard.term < known.term {
-                    return Err(with_offset(RecordError::Corrupt("the term decreases")));
+            WalRecord::HardState { group, hard_state } => {
+                let known = &mut replay.entry(group).or_default().hard_state;
+                if hard_state.term < known.term {
+                    return Err(with_offset(WalRecordError::Corrupt("the term decreases")));
                 }
-                *known = hard;
+                *known = hard_state;
             }
-            Record::Mark { group, mark, conf } => {
-                replay.entry(group).or_default().snapshot(mark, conf);
+            WalRecord::SnapshotMark { group, position, conf } => {
+                replay.entry(group).or_default().replay_snapshot_mark(position, conf);
             }
         }
     }

@@ -22,14 +22,14 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use host::{Chunks, File, Host, Mono, OpenMode, Thread, is_full};
+use host::{Chunks, File, Host, Mono, OpenMode, Thread, is_disk_full};
 
-use super::layout::{Job, SyncMode};
-use super::{NEW_SEGMENT_PATH, WAL};
-use crate::driver::Input;
+use super::layout::{FsyncUrgency, WalJob};
+use super::{TEMP_SEGMENT_PATH, WAL_IO_CLASS};
+use crate::driver::DriverInput;
 use crate::event::{RaftEvent, wal_file};
 use crate::mailbox::Mailbox;
-use crate::plants::Plants;
+use crate::plants::InjectedBugs;
 
 /// Pause between two attempts to write to a full disk.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -45,170 +45,174 @@ struct OpenSegment {
 
 /// When a batch other than a vote counts as stored and can be acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AckMode {
+pub(crate) enum WalAckMode {
     /// Once it is fsynced.
-    Synced,
+    AfterFsync,
     /// Once it is written.
-    Written,
+    AfterWrite,
 }
 
 /// When the log is fsynced, and whether acknowledgements wait for it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SyncPolicy {
+pub(crate) struct FsyncPolicy {
     /// The time between fsyncs; zero means as soon as there is data.
     pub(crate) interval: Duration,
-    pub(crate) acks: AckMode,
+    pub(crate) ack_mode: WalAckMode,
     /// Whether pending batches share one fsync.
     pub(crate) group_commit: bool,
 }
 
 /// A background fsync: the last batch that it covers, and its future.
-type BackgroundFlush = (u64, Pin<Box<dyn Future<Output = io::Result<()>> + Send>>);
+type BackgroundFsync = (u64, Pin<Box<dyn Future<Output = io::Result<()>> + Send>>);
 
 /// A unit of disk work, which is retried as a whole if it fails.
-enum Step {
+enum WalDiskStep {
     Append(Chunks),
     StartSegment { segment: u64, data: Chunks },
-    Remove(u64),
-    Flush,
+    RemoveSegment(u64),
+    Fsync,
 }
 
 /// The writer's state.
-pub(crate) struct Writer {
+pub(crate) struct WalWriter {
     host: Host,
     thread: Thread,
-    policy: SyncPolicy,
+    fsync_policy: FsyncPolicy,
     /// The time from which fsync intervals are counted.
-    boot: Mono,
+    started_at: Mono,
     /// The time when the next fsync is due, if one is needed.
-    sync_due: Option<Mono>,
-    flushing: Option<BackgroundFlush>,
+    fsync_due_at: Option<Mono>,
+    background_fsync: Option<BackgroundFsync>,
     /// The last batch written, the last reported as durable, and the last reported in any way.
-    last_written: u64,
-    last_durable: u64,
-    last_reported: u64,
+    last_written_seq: u64,
+    last_durable_seq: u64,
+    last_reported_seq: u64,
     /// How long to wait for disk space before notifying the consensus loop.
     disk_full_timeout: Duration,
-    open: Option<OpenSegment>,
+    open_segment: Option<OpenSegment>,
     /// The segments that every flush fsyncs in addition to the current one, with their files if
     /// open. `None` if a flush fsyncs only the current segment.
-    retained: Option<BTreeMap<u64, Option<File>>>,
-    steps: VecDeque<Step>,
+    older_segments_to_fsync: Option<BTreeMap<u64, Option<File>>>,
+    pending_steps: VecDeque<WalDiskStep>,
     /// Jobs that arrived while the disk was full, or that need their own fsync.
-    deferred: Vec<Job>,
-    jobs: Mailbox<Job>,
-    inbox: Mailbox<Input>,
+    deferred_jobs: Vec<WalJob>,
+    jobs: Mailbox<WalJob>,
+    driver_inbox: Mailbox<DriverInput>,
     /// Injected bug: a failed fsync is treated as successful.
-    ignores_errors: bool,
+    ignores_fsync_errors: bool,
 }
 
 /// Wraps an fsync error so that it is never retried, even if the disk is full. A retry would
 /// falsely report success.
-fn fsync_error(error: io::Error) -> io::Error {
+fn fatal_fsync_error(error: io::Error) -> io::Error {
     io::Error::other(format!("fsync failed: {error}"))
 }
 
-impl Writer {
+impl WalWriter {
     /// Creates a writer with no open segment. `retained` lists the existing segments if each flush
     /// must fsync all of them.
     pub(crate) fn new(
         host: &Host,
         thread: &Thread,
-        (policy, disk_full_timeout): (SyncPolicy, Duration),
+        (fsync_policy, disk_full_timeout): (FsyncPolicy, Duration),
         retained: Option<Vec<u64>>,
-        jobs: &Mailbox<Job>,
-        inbox: &Mailbox<Input>,
-    ) -> Writer {
-        Writer {
+        jobs: &Mailbox<WalJob>,
+        inbox: &Mailbox<DriverInput>,
+    ) -> WalWriter {
+        WalWriter {
             host: host.clone(),
             thread: thread.clone(),
-            policy,
-            boot: host.now(),
-            sync_due: None,
-            flushing: None,
-            last_written: 0,
-            last_durable: 0,
-            last_reported: 0,
+            fsync_policy,
+            started_at: host.now(),
+            fsync_due_at: None,
+            background_fsync: None,
+            last_written_seq: 0,
+            last_durable_seq: 0,
+            last_reported_seq: 0,
             disk_full_timeout,
-            open: None,
-            retained: retained
+            open_segment: None,
+            older_segments_to_fsync: retained
                 .map(|retained| retained.into_iter().map(|segment| (segment, None)).collect()),
-            steps: VecDeque::new(),
-            deferred: Vec::new(),
+            pending_steps: VecDeque::new(),
+            deferred_jobs: Vec::new(),
             jobs: jobs.clone(),
-            inbox: inbox.clone(),
-            ignores_errors: Plants::of(host).sync_error_ignored,
+            driver_inbox: inbox.clone(),
+            ignores_fsync_errors: InjectedBugs::of(host).sync_error_ignored,
         }
     }
 
     /// Runs until the mailbox is closed and its jobs are either durable or blocked by a full disk.
     pub(crate) async fn run(mut self) {
-        if let Err(error) = self.serve().await {
-            let _ = self.inbox.push(Input::Failed(error));
+        if let Err(error) = self.process_jobs().await {
+            let _ = self.driver_inbox.push(DriverInput::FatalError(error));
         }
     }
 
-    async fn serve(&mut self) -> io::Result<()> {
+    async fn process_jobs(&mut self) -> io::Result<()> {
         let clock = self.host.clock();
         let mut jobs = Vec::new();
         loop {
-            jobs.append(&mut self.deferred);
-            if jobs.is_empty() && !self.wait(&mut jobs).await? {
+            jobs.append(&mut self.deferred_jobs);
+            if jobs.is_empty() && !self.wait_for_work(&mut jobs).await? {
                 break;
             }
-            if !self.policy.group_commit && jobs.len() > 1 {
-                self.deferred = jobs.split_off(1);
+            if !self.fsync_policy.group_commit && jobs.len() > 1 {
+                self.deferred_jobs = jobs.split_off(1);
             }
-            let urgent = self.plan(&mut jobs) == SyncMode::Now;
-            let due = self.sync_due.is_some_and(|due_at| due_at <= clock.now());
-            let sync_inline = due && (urgent || self.policy.acks == AckMode::Synced);
+            let urgent = self.plan_steps(&mut jobs) == FsyncUrgency::Now;
+            let due = self.fsync_due_at.is_some_and(|due_at| due_at <= clock.now());
+            let sync_inline =
+                due && (urgent || self.fsync_policy.ack_mode == WalAckMode::AfterFsync);
             if sync_inline {
-                self.await_background_flush().await?;
-                self.steps.push_back(Step::Flush);
+                self.await_background_fsync().await?;
+                self.pending_steps.push_back(WalDiskStep::Fsync);
             }
             if !self.run_steps_with_retry().await? {
                 return Ok(());
             }
             if sync_inline {
-                self.sync_due = None;
+                self.fsync_due_at = None;
             }
-            self.report();
-            if due && !sync_inline && self.flushing.is_none() {
-                self.sync_due = None;
-                self.flushing = Some((self.last_written, Box::pin(self.flush())));
+            self.report_progress();
+            if due && !sync_inline && self.background_fsync.is_none() {
+                self.fsync_due_at = None;
+                self.background_fsync =
+                    Some((self.last_written_seq, Box::pin(self.fsync_segments())));
             }
         }
-        self.await_background_flush().await?;
-        self.steps.push_back(Step::Flush);
+        self.await_background_fsync().await?;
+        self.pending_steps.push_back(WalDiskStep::Fsync);
         if self.run_steps_with_retry().await? {
-            self.sync_due = None;
-            self.report();
+            self.fsync_due_at = None;
+            self.report_progress();
         }
         Ok(())
     }
 
     /// Waits for jobs, for the next fsync to be due, or for a background fsync to finish. Returns
     /// `false` if the mailbox is closed and empty.
-    async fn wait(&mut self, jobs: &mut Vec<Job>) -> io::Result<bool> {
-        if self.sync_due.is_none() && self.flushing.is_none() {
-            return Ok(self.jobs.take(jobs).await);
+    async fn wait_for_work(&mut self, jobs: &mut Vec<WalJob>) -> io::Result<bool> {
+        if self.fsync_due_at.is_none() && self.background_fsync.is_none() {
+            return Ok(self.jobs.recv_all(jobs).await);
         }
         let mut alarm = self.host.clock().alarm();
         // Run one fsync at a time. The next one covers later writes.
-        alarm.set(self.sync_due.filter(|_| self.flushing.is_none()).unwrap_or(Mono::NEVER));
+        alarm.set(
+            self.fsync_due_at.filter(|_| self.background_fsync.is_none()).unwrap_or(Mono::NEVER),
+        );
         std::future::poll_fn(|cx| {
-            if let Some((last_seq, flushing)) = &mut self.flushing
+            if let Some((last_seq, flushing)) = &mut self.background_fsync
                 && let Poll::Ready(outcome) = flushing.as_mut().poll(cx)
             {
                 if outcome.is_ok() {
-                    self.last_durable = *last_seq;
-                    let _ = self.inbox.push(Input::Persisted(*last_seq));
+                    self.last_durable_seq = *last_seq;
+                    let _ = self.driver_inbox.push(DriverInput::WalPersisted(*last_seq));
                 }
-                self.flushing = None;
+                self.background_fsync = None;
                 return Poll::Ready(outcome.map(|()| true));
             }
-            match self.jobs.poll_take(cx, jobs) {
-                Poll::Pending => alarm.poll_ring(cx).map(|()| Ok(true)),
+            match self.jobs.poll_recv_all(cx, jobs) {
+                Poll::Pending => alarm.poll_wait(cx).map(|()| Ok(true)),
                 taken => taken.map(Ok),
             }
         })
@@ -216,46 +220,50 @@ impl Writer {
     }
 
     /// Waits for any background fsync, so that a later successful fsync cannot mask its failure.
-    async fn await_background_flush(&mut self) -> io::Result<()> {
-        match self.flushing.take() {
+    async fn await_background_fsync(&mut self) -> io::Result<()> {
+        match self.background_fsync.take() {
             Some((_, flushing)) => flushing.await,
             None => Ok(()),
         }
     }
 
     /// Reports the last durable or written batch to the consensus loop.
-    fn report(&mut self) {
-        let last_seq = self.last_written;
-        if self.sync_due.is_none() && self.flushing.is_none() {
-            if std::mem::replace(&mut self.last_durable, last_seq) < last_seq {
-                let _ = self.inbox.push(Input::Persisted(last_seq));
+    fn report_progress(&mut self) {
+        let last_seq = self.last_written_seq;
+        if self.fsync_due_at.is_none() && self.background_fsync.is_none() {
+            if std::mem::replace(&mut self.last_durable_seq, last_seq) < last_seq {
+                let _ = self.driver_inbox.push(DriverInput::WalPersisted(last_seq));
             }
-        } else if self.policy.acks == AckMode::Written && self.last_reported < last_seq {
-            let _ = self.inbox.push(Input::Written(last_seq));
+        } else if self.fsync_policy.ack_mode == WalAckMode::AfterWrite
+            && self.last_reported_seq < last_seq
+        {
+            let _ = self.driver_inbox.push(DriverInput::WalWritten(last_seq));
         } else {
             return;
         }
-        self.last_reported = last_seq;
+        self.last_reported_seq = last_seq;
     }
 
     /// Returns the next fsync interval boundary, at or after the current time.
-    fn next_sync_time(&self) -> Mono {
+    fn next_fsync_time(&self) -> Mono {
         let now = self.host.now();
-        match host::unit::nanos(self.policy.interval) {
+        match host::unit::nanos(self.fsync_policy.interval) {
             0 => now,
-            every => Mono(self.boot.0 + now.0.saturating_sub(self.boot.0).div_ceil(every) * every),
+            every => Mono(
+                self.started_at.0 + now.0.saturating_sub(self.started_at.0).div_ceil(every) * every,
+            ),
         }
     }
 
     /// Converts jobs into steps with as few appends as possible, and schedules the fsync. Returns
     /// the most urgent fsync mode among the jobs.
-    fn plan(&mut self, jobs: &mut Vec<Job>) -> SyncMode {
-        let mut urgent = SyncMode::Later;
-        let mut at = self.open.as_ref().map(|open| (open.segment, open.len));
+    fn plan_steps(&mut self, jobs: &mut Vec<WalJob>) -> FsyncUrgency {
+        let mut urgent = FsyncUrgency::WithNextFsync;
+        let mut at = self.open_segment.as_ref().map(|open| (open.segment, open.len));
         let mut pending = Chunks::new();
         for job in jobs.drain(..) {
             match job {
-                Job::Append { segment, offset, data, seq, sync } => {
+                WalJob::Append { segment, offset, data, batch_seq, fsync_urgency } => {
                     assert_eq!(Some((segment, offset)), at, "batches must be contiguous");
                     at = Some((segment, offset + data.len()));
                     if pending.is_empty() {
@@ -263,33 +271,33 @@ impl Writer {
                     } else {
                         pending.extend(&data);
                     }
-                    self.last_written = seq;
-                    urgent = urgent.max(sync);
+                    self.last_written_seq = batch_seq;
+                    urgent = urgent.max(fsync_urgency);
                 }
-                Job::Roll { segment, data } => {
+                WalJob::RollSegment { segment, data } => {
                     at = Some((segment, data.len()));
                     self.queue_append(std::mem::take(&mut pending));
-                    self.steps.push_back(Step::StartSegment { segment, data });
+                    self.pending_steps.push_back(WalDiskStep::StartSegment { segment, data });
                 }
-                Job::Remove { segments } => {
-                    self.steps.extend(segments.into_iter().map(Step::Remove));
+                WalJob::RemoveSegments { segments } => {
+                    self.pending_steps.extend(segments.into_iter().map(WalDiskStep::RemoveSegment));
                 }
             }
         }
         self.queue_append(pending);
         match urgent {
-            SyncMode::Later => {}
-            SyncMode::Cycle => {
-                self.sync_due = self.sync_due.or_else(|| Some(self.next_sync_time()))
+            FsyncUrgency::WithNextFsync => {}
+            FsyncUrgency::Scheduled => {
+                self.fsync_due_at = self.fsync_due_at.or_else(|| Some(self.next_fsync_time()))
             }
-            SyncMode::Now => self.sync_due = Some(self.host.now()),
+            FsyncUrgency::Now => self.fsync_due_at = Some(self.host.now()),
         }
         urgent
     }
 
     fn queue_append(&mut self, data: Chunks) {
         if !data.is_empty() {
-            self.steps.push_back(Step::Append(data));
+            self.pending_steps.push_back(WalDiskStep::Append(data));
         }
     }
 
@@ -303,7 +311,7 @@ impl Writer {
             let thread = self.thread.clone();
             match thread.block(self.run_steps()).await {
                 Ok(()) => break,
-                Err(error) if !is_full(&error) => return Err(error),
+                Err(error) if !is_disk_full(&error) => return Err(error),
                 // Do not wait for an operator during shutdown. The unwritten batches were never
                 // reported as durable, so no acknowledgement depends on them.
                 Err(_) if self.jobs.is_closed() => {
@@ -319,12 +327,12 @@ impl Writer {
                 }
                 Some(since) if !notified && clock.now().since(since) >= self.disk_full_timeout => {
                     notified = true;
-                    let _ = self.inbox.push(Input::DiskFull);
+                    let _ = self.driver_inbox.push(DriverInput::DiskFull);
                 }
                 Some(_) => {}
             }
             clock.sleep(DISK_FULL_RETRY_DELAY).await;
-            self.bring_removals_forward();
+            self.prioritize_removals();
         }
         if let Some(since) = full_since {
             let waited_ns = host::unit::nanos(clock.now().since(since));
@@ -334,49 +342,49 @@ impl Writer {
     }
 
     fn blocked_segment(&self) -> u64 {
-        match self.steps.front() {
-            Some(Step::StartSegment { segment, .. }) => *segment,
-            _ => self.open.as_ref().map_or(0, |open| open.segment),
+        match self.pending_steps.front() {
+            Some(WalDiskStep::StartSegment { segment, .. }) => *segment,
+            _ => self.open_segment.as_ref().map_or(0, |open| open.segment),
         }
     }
 
     /// Moves segment removals, both planned and newly arrived, ahead of the steps that need space.
     /// This applies only to segments before the open one, which no pending write targets.
-    fn bring_removals_forward(&mut self) {
-        self.deferred.append(&mut self.jobs.take_now());
-        let open = self.open.as_ref().map_or(0, |open| open.segment);
+    fn prioritize_removals(&mut self) {
+        self.deferred_jobs.append(&mut self.jobs.try_recv_all());
+        let open = self.open_segment.as_ref().map_or(0, |open| open.segment);
         let mut first = Vec::new();
-        for job in &mut self.deferred {
-            if let Job::Remove { segments } = job {
+        for job in &mut self.deferred_jobs {
+            if let WalJob::RemoveSegments { segments } = job {
                 first.extend(segments.extract_if(.., |segment| *segment < open));
             }
         }
-        let (removals, rest) = std::mem::take(&mut self.steps)
-            .into_iter()
-            .partition(|step| matches!(step, Step::Remove(segment) if *segment < open));
-        self.steps = removals;
-        self.steps.extend(first.into_iter().map(Step::Remove));
-        self.steps.extend::<VecDeque<Step>>(rest);
+        let (removals, rest) = std::mem::take(&mut self.pending_steps).into_iter().partition(
+            |step| matches!(step, WalDiskStep::RemoveSegment(segment) if *segment < open),
+        );
+        self.pending_steps = removals;
+        self.pending_steps.extend(first.into_iter().map(WalDiskStep::RemoveSegment));
+        self.pending_steps.extend::<VecDeque<WalDiskStep>>(rest);
     }
 
     /// Runs steps until all are done or one fails. The failed step and those after it stay queued.
     async fn run_steps(&mut self) -> io::Result<()> {
-        while let Some(step) = self.steps.pop_front() {
+        while let Some(step) = self.pending_steps.pop_front() {
             let outcome = match &step {
-                Step::Append(data) => self.append(data.clone()).await,
-                Step::StartSegment { segment, data } => {
+                WalDiskStep::Append(data) => self.append(data.clone()).await,
+                WalDiskStep::StartSegment { segment, data } => {
                     self.start_segment(*segment, data.clone()).await
                 }
-                Step::Remove(segment) => {
-                    if let Some(retained) = &mut self.retained {
+                WalDiskStep::RemoveSegment(segment) => {
+                    if let Some(retained) = &mut self.older_segments_to_fsync {
                         retained.remove(segment);
                     }
                     self.host.disk().remove(&wal_file(*segment)).await
                 }
-                Step::Flush => self.flush().await,
+                WalDiskStep::Fsync => self.fsync_segments().await,
             };
             if let Err(error) = outcome {
-                self.steps.push_front(step);
+                self.pending_steps.push_front(step);
                 return Err(error);
             }
         }
@@ -384,9 +392,9 @@ impl Writer {
     }
 
     async fn append(&mut self, data: Chunks) -> io::Result<()> {
-        let open = self.open.as_mut().expect("a segment is created before it is written");
+        let open = self.open_segment.as_mut().expect("a segment is created before it is written");
         let len = data.len();
-        let at = open.file.append(WAL, data).await?;
+        let at = open.file.append(WAL_IO_CLASS, data).await?;
         assert_eq!(at, open.len, "{} was modified by another writer", wal_file(open.segment));
         open.len += len;
         Ok(())
@@ -395,33 +403,33 @@ impl Writer {
     /// Starts a segment, from scratch if an earlier attempt failed. The file is renamed only once
     /// its initial records are durable, so an unreadable segment is corrupt rather than torn.
     async fn start_segment(&mut self, segment: u64, data: Chunks) -> io::Result<()> {
-        if let Some(open) = self.open.take_if(|open| open.segment < segment) {
-            sync(&open.file, self.ignores_errors).await?;
-            if let Some(retained) = &mut self.retained {
+        if let Some(open) = self.open_segment.take_if(|open| open.segment < segment) {
+            fsync_file(&open.file, self.ignores_fsync_errors).await?;
+            if let Some(retained) = &mut self.older_segments_to_fsync {
                 let keep_open = retained.values().flatten().count() < MAX_OPEN_SEGMENTS;
                 retained.insert(open.segment, keep_open.then_some(open.file));
             }
         }
         let disk = self.host.disk();
-        let file = disk.open(NEW_SEGMENT_PATH, OpenMode::Fresh).await?;
-        let open = self.open.insert(OpenSegment { segment, file: file.clone(), len: 0 });
+        let file = disk.open(TEMP_SEGMENT_PATH, OpenMode::Fresh).await?;
+        let open = self.open_segment.insert(OpenSegment { segment, file: file.clone(), len: 0 });
         open.len = data.len();
-        let at = file.append(WAL, data).await?;
+        let at = file.append(WAL_IO_CLASS, data).await?;
         assert_eq!(at, 0, "{} should be empty after creation", wal_file(segment));
-        sync(&file, self.ignores_errors).await?;
-        disk.rename(NEW_SEGMENT_PATH, &wal_file(segment)).await?;
-        disk.sync_dir().await.map_err(fsync_error)
+        fsync_file(&file, self.ignores_fsync_errors).await?;
+        disk.rename(TEMP_SEGMENT_PATH, &wal_file(segment)).await?;
+        disk.sync_dir().await.map_err(fatal_fsync_error)
     }
 
     /// Fsyncs everything written so far.
-    fn flush(&self) -> impl Future<Output = io::Result<()>> + Send + use<> {
+    fn fsync_segments(&self) -> impl Future<Output = io::Result<()>> + Send + use<> {
         let disk = self.host.disk();
-        let ignores_errors = self.ignores_errors;
+        let ignores_errors = self.ignores_fsync_errors;
         let retained: Vec<_> =
-            self.retained.iter().flatten().map(|(s, f)| (*s, f.clone())).collect();
-        let open = self.open.as_ref().map(|open| open.file.clone());
+            self.older_segments_to_fsync.iter().flatten().map(|(s, f)| (*s, f.clone())).collect();
+        let open = self.open_segment.as_ref().map(|open| open.file.clone());
         // Segments may be removed during a background fsync.
-        let may_be_gone = self.policy.acks == AckMode::Written;
+        let may_be_gone = self.fsync_policy.ack_mode == WalAckMode::AfterWrite;
         async move {
             for (segment, file) in retained {
                 let file = match file {
@@ -431,20 +439,20 @@ impl Writer {
                         opened => opened?,
                     },
                 };
-                sync(&file, ignores_errors).await?;
+                fsync_file(&file, ignores_errors).await?;
             }
             match &open {
-                Some(file) => sync(file, ignores_errors).await,
+                Some(file) => fsync_file(file, ignores_errors).await,
                 None => Ok(()),
             }
         }
     }
 }
 
-async fn sync(file: &File, ignores_errors: bool) -> io::Result<()> {
-    match file.sync(WAL).await {
+async fn fsync_file(file: &File, ignores_errors: bool) -> io::Result<()> {
+    match file.sync(WAL_IO_CLASS).await {
         Err(_) if ignores_errors => Ok(()),
-        outcome => outcome.map_err(fsync_error),
+        outcome => outcome.map_err(fatal_fsync_error),
     }
 }
 

@@ -12,27 +12,27 @@ use tokio::sync::oneshot;
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node, and a receiver for the result of its `run`.
-pub struct Node {
+pub struct RunningNode {
     pub machine: Machine,
-    ended: oneshot::Receiver<std::io::Result<()>>,
+    run_result: oneshot::Receiver<std::io::Result<()>>,
 }
 
-pub fn boot(members: &Members, id: u64, dir: &Path, config: &store::Config) -> Node {
+pub fn boot_node(members: &Members, id: u64, dir: &Path, config: &store::Config) -> RunningNode {
     let name = format!("n{id}");
     let machine = Machine::builder(&name, dir.join(&name)).start().unwrap();
     let members = Members { me: id, ..members.clone() };
-    let (tx, ended) = oneshot::channel();
+    let (tx, run_result) = oneshot::channel();
     let run = store::run(machine.host(), config.clone(), members);
     machine.host().thread("main").spawn("store", async move {
         let _ = tx.send(run.await);
     });
-    Node { machine, ended }
+    RunningNode { machine, run_result }
 }
 
-impl Node {
+impl RunningNode {
     pub async fn stop(self) {
         self.machine.stop();
-        self.ended.await.unwrap().unwrap();
+        self.run_result.await.unwrap().unwrap();
         assert_eq!(self.machine.panics(), Vec::<String>::new());
         // `shutdown` joins the machine's threads, so it must not block an async task.
         tokio::task::spawn_blocking(|| self.machine.shutdown()).await.unwrap();
@@ -40,7 +40,7 @@ impl Node {
 }
 
 /// Returns `count` members on free loopback ports.
-pub fn members(count: usize) -> Members {
+pub fn loopback_members(count: usize) -> Members {
     let free = || std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listeners: Vec<_> = (0..2 * count).map(|_| free()).collect();
     let addr = |at: usize| Addr(listeners[at].local_addr().unwrap().to_string());
@@ -56,7 +56,7 @@ pub fn temp_dir(name: &str) -> PathBuf {
     dir
 }
 
-pub fn config(settings: &[(&str, &str)]) -> store::Config {
+pub fn config_with(settings: &[(&str, &str)]) -> store::Config {
     let mut config = store::Config::default();
     settings.iter().for_each(|(key, value)| config.set(key, value).unwrap());
     config

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use host::{Addr, Class, Conn, Host, Listener, Members, Receiver, Sender, Style, Thread};
 use kernel::check::{Check, Fact, Finding, View};
-use kernel::event::{ClientEvent, OpEnd};
+use kernel::event::{ClientEvent, OpOutcome};
 use kernel::library::Library;
-use kernel::registry::{CheckWord, NoParams, Property, Registry, node, workload};
+use kernel::registry::{CheckWord, NoParams, PropertyKind, Registry, node, workload};
 use kernel::run::{Options, leak, run};
 use kernel::workload::{Client, ClientFuture, Load, Workload};
 
@@ -61,7 +61,7 @@ impl Machine for Wavetank {
     }
 
     fn acked(&self, op: u64) {
-        let end = OpEnd::Ok;
+        let end = OpOutcome::Ok;
         self.0.0.emit(ClientEvent::Returned { client: 0, op, end, version: 0, value: 0 });
     }
 }
@@ -144,7 +144,7 @@ pub fn prepare(job: Job) -> Run {
         checks: vec![CheckWord {
             word: "in_order",
             about: "puts are acknowledged in order",
-            claim: Property::Always,
+            claim: PropertyKind::Always,
             make: |_| Ok(Box::new(InOrder(0))),
         }],
         scenarios: vec![("job", scenario(job).leak())],

@@ -22,18 +22,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use seed::check::{Check, Excused, Fact, Finding, View};
-use seed::event::{ClientEvent, OpEnd};
-use seed::evidence::{Evidence, MistakeKind};
+use seed::check::{Check, CheckView, ExcusedViolations, Finding, ObservedEvent};
+use seed::event::{ClientEvent, OpOutcome};
+use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always;
-use crate::generic::client::history::{ByClientKind, Level};
+use crate::common::entry::always_check;
+use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "every acknowledged write can be read back after the final fault (by default, all hosts lose \
      power)",
-    |argument| ByClientKind::<AckedDurable>::make(argument, Level::Durable),
+    |argument| ClientKindDispatch::<AckedDurable>::make_check(argument, HistoryLevel::Durable),
 );
 
 /// Identifies an operation: (client's host, operation number).
@@ -41,16 +41,16 @@ type OpId = (usize, u64);
 
 /// The effect of a write on its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Effect {
-    Value(u64),
+enum WriteEffect {
+    Put(u64),
     Delete,
 }
 
-impl Effect {
+impl WriteEffect {
     fn describe(self) -> String {
         match self {
-            Effect::Value(value) => describe_value(value),
-            Effect::Delete => "a delete".into(),
+            WriteEffect::Put(value) => describe_value(value),
+            WriteEffect::Delete => "a delete".into(),
         }
     }
 }
@@ -59,20 +59,20 @@ impl Effect {
 #[derive(Clone, Copy)]
 struct AckedWrite {
     version: u64,
-    effect: Effect,
+    effect: WriteEffect,
 }
 
 #[derive(Default)]
-struct KeyState {
+struct KeyWrites {
     /// The newest acknowledged write.
-    acked: Option<AckedWrite>,
+    newest_acked: Option<AckedWrite>,
     /// The values that the key may hold, each with the version at which it was acknowledged. The
     /// version is 0 if the write was not acknowledged or the response had none.
     possible_values: BTreeMap<u64, u64>,
     /// The number of deletes that are in flight or have an unknown outcome.
     possible_deletes: u64,
     /// The number of acknowledged writes.
-    acknowledgements: u64,
+    ack_count: u64,
     /// Whether a client read the key back, or tried to.
     is_read_back: bool,
 }
@@ -80,23 +80,23 @@ struct KeyState {
 /// Tracks the acknowledged and possible writes of every key.
 #[derive(Default)]
 struct AckedDurable {
-    keys: BTreeMap<String, KeyState>,
+    keys: BTreeMap<String, KeyWrites>,
     /// The writes in flight, with their keys.
-    in_flight: BTreeMap<OpId, (String, Effect)>,
+    writes_in_flight: BTreeMap<OpId, (String, WriteEffect)>,
     /// Keys with an acknowledged write that were unreadable because the cluster had not recovered.
-    unread: BTreeSet<String>,
+    excused_unreadable_keys: BTreeSet<String>,
 }
 
-impl KeyState {
+impl KeyWrites {
     fn acknowledge(&mut self, name: &str, write: AckedWrite) -> Result<(), String> {
-        self.acknowledgements += 1;
+        self.ack_count += 1;
         match write.effect {
-            Effect::Value(value) => {
+            WriteEffect::Put(value) => {
                 self.possible_values.insert(value, write.version);
             }
-            Effect::Delete => self.possible_deletes -= 1,
+            WriteEffect::Delete => self.possible_deletes -= 1,
         }
-        match &self.acked {
+        match &self.newest_acked {
             Some(newest) if write.version > 0 && newest.version == write.version => {
                 let one = newest.effect.describe();
                 let other = write.effect.describe();
@@ -107,15 +107,15 @@ impl KeyState {
             }
             Some(newest) if newest.version > write.version => Ok(()),
             _ => {
-                self.acked = Some(write);
+                self.newest_acked = Some(write);
                 Ok(())
             }
         }
     }
 
     fn check_missing(&self, name: &str) -> Result<(), String> {
-        match self.acked {
-            Some(AckedWrite { version, effect: Effect::Value(_) })
+        match self.newest_acked {
+            Some(AckedWrite { version, effect: WriteEffect::Put(_) })
                 if self.possible_deletes == 0 =>
             {
                 Err(format!("{name}, acknowledged as version {version}, is missing"))
@@ -134,14 +134,14 @@ impl KeyState {
                 ),
             });
         };
-        if let Some(AckedWrite { version: newest_version, effect }) = self.acked {
+        if let Some(AckedWrite { version: newest_version, effect }) = self.newest_acked {
             if version < newest_version {
-                let how = if effect == Effect::Delete { "deleted in " } else { "" };
+                let how = if effect == WriteEffect::Delete { "deleted in " } else { "" };
                 return Err(format!(
                     "{name}, acknowledged as {how}version {newest_version}, reads as version {version}"
                 ));
             }
-            if version == newest_version && effect != Effect::Value(value) {
+            if version == newest_version && effect != WriteEffect::Put(value) {
                 let effect = effect.describe();
                 return Err(format!(
                     "{name} reads as {description} in version {version}, in which {effect} was acknowledged"
@@ -159,36 +159,36 @@ impl KeyState {
 }
 
 impl AckedDurable {
-    fn on_invoke(&mut self, op: OpId, name: &str, effect: Effect) {
-        self.in_flight.insert(op, (name.to_string(), effect));
+    fn on_invoke(&mut self, op: OpId, name: &str, effect: WriteEffect) {
+        self.writes_in_flight.insert(op, (name.to_string(), effect));
         let key = self.keys.entry(name.to_string()).or_default();
         match effect {
-            Effect::Value(value) => {
+            WriteEffect::Put(value) => {
                 key.possible_values.insert(value, 0);
             }
-            Effect::Delete => key.possible_deletes += 1,
+            WriteEffect::Delete => key.possible_deletes += 1,
         }
     }
 
-    fn on_return(&mut self, op: OpId, end: OpEnd, version: u64) -> Result<(), String> {
-        let Some((name, effect)) = self.in_flight.remove(&op) else { return Ok(()) };
+    fn on_return(&mut self, op: OpId, end: OpOutcome, version: u64) -> Result<(), String> {
+        let Some((name, effect)) = self.writes_in_flight.remove(&op) else { return Ok(()) };
         let key = self.keys.get_mut(&name).expect("the key was added when the write was invoked");
         match (end, effect) {
-            (OpEnd::Unknown, _) => Ok(()),
-            (OpEnd::Fail, Effect::Value(value)) => {
+            (OpOutcome::Unknown, _) => Ok(()),
+            (OpOutcome::Fail, WriteEffect::Put(value)) => {
                 key.possible_values.remove(&value);
                 Ok(())
             }
-            (OpEnd::Fail, Effect::Delete) => {
+            (OpOutcome::Fail, WriteEffect::Delete) => {
                 key.possible_deletes -= 1;
                 Ok(())
             }
-            (OpEnd::Ok, _) => key.acknowledge(&name, AckedWrite { version, effect }),
+            (OpOutcome::Ok, _) => key.acknowledge(&name, AckedWrite { version, effect }),
         }
     }
 
     fn check_read(&self, name: &str, found: Option<(u64, u64)>) -> Result<(), String> {
-        let empty = KeyState::default();
+        let empty = KeyWrites::default();
         let key = self.keys.get(name).unwrap_or(&empty);
         match found {
             Some(found) => key.check_value(name, found),
@@ -197,7 +197,7 @@ impl AckedDurable {
     }
 
     fn check_unreadable(&self, name: &str) -> Result<(), String> {
-        match self.keys.get(name).and_then(|k| k.acked) {
+        match self.keys.get(name).and_then(|k| k.newest_acked) {
             Some(AckedWrite { version, .. }) => {
                 Err(format!("{name}, acknowledged as version {version}, cannot be read"))
             }
@@ -217,7 +217,7 @@ fn describe_value(value: u64) -> String {
 impl Check for AckedDurable {
     hears!(ClientEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get::<ClientEvent>() else { return Ok(()) };
         if let ClientEvent::ReadBack { key, .. } | ClientEvent::ReadBackFailed { key, .. } = event
             && let Some(key) = self.keys.get_mut(key)
@@ -227,8 +227,10 @@ impl Check for AckedDurable {
         let result = match event {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
                 match *kind {
-                    "put" | "cas" => self.on_invoke((fact.host, *op), key, Effect::Value(*value)),
-                    "delete" => self.on_invoke((fact.host, *op), key, Effect::Delete),
+                    "put" | "cas" => {
+                        self.on_invoke((fact.host, *op), key, WriteEffect::Put(*value))
+                    }
+                    "delete" => self.on_invoke((fact.host, *op), key, WriteEffect::Delete),
                     _ => {}
                 }
                 Ok(())
@@ -239,25 +241,26 @@ impl Check for AckedDurable {
             }
             ClientEvent::ReadBack { key, found, .. } => self.check_read(key, *found),
             ClientEvent::ReadBackFailed { key, .. } => match self.check_unreadable(key) {
-                Err(_) if view.overdue() => {
-                    self.unread.insert(key.clone());
+                Err(_) if view.is_recovery_overdue() => {
+                    self.excused_unreadable_keys.insert(key.clone());
                     Ok(())
                 }
                 result => result,
             },
         };
-        result.map_err(|text| Finding::at(fact.host, text))
+        result.map_err(|text| Finding::on_host(fact.host, text))
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        let acknowledged = self.keys.values().map(|key| key.acknowledgements).sum();
-        let read =
-            self.keys.iter().filter(|(name, key)| key.is_read_back && !self.unread.contains(*name));
-        let evidence = Evidence::default()
-            .count(acknowledged, "writes acknowledged")
-            .count(read.map(|(_, key)| key.acknowledgements).sum(), "read back");
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        let acknowledged = self.keys.values().map(|key| key.ack_count).sum();
+        let read = self.keys.iter().filter(|(name, key)| {
+            key.is_read_back && !self.excused_unreadable_keys.contains(*name)
+        });
+        let evidence = CheckEvidence::default()
+            .with_count(acknowledged, "writes acknowledged")
+            .with_count(read.map(|(_, key)| key.ack_count).sum(), "read back");
         let Some((name, _)) =
-            self.keys.iter().find(|(_, key)| key.acked.is_some() && !key.is_read_back)
+            self.keys.iter().find(|(_, key)| key.newest_acked.is_some() && !key.is_read_back)
         else {
             return evidence;
         };
@@ -265,14 +268,14 @@ impl Check for AckedDurable {
             "a write to {name:?} was acknowledged and the key was never read back; `Load::read_back` must \
              call `Client::read_back` or `Client::read_back_failed` for every key that was written"
         );
-        evidence.mistake(MistakeKind::NoReadBack, text)
+        evidence.with_test_mistake(TestMistakeKind::NoReadBack, text)
     }
 
-    fn excused(&self) -> Option<Excused> {
+    fn excused(&self) -> Option<ExcusedViolations> {
         let text = "acknowledged keys were unreadable, but are excused because the cluster had not \
              recovered";
-        let count = self.unread.len() as u64;
-        Some(Excused { name: "keys_excused", count, text: format!("{count} {text}") })
+        let count = self.excused_unreadable_keys.len() as u64;
+        Some(ExcusedViolations { name: "keys_excused", count, text: format!("{count} {text}") })
     }
 
     fn reads_back(&self) -> bool {
@@ -285,25 +288,25 @@ mod tests {
     use super::*;
 
     /// Key `k` with op 1 acknowledged as version 5, op 2 unknown, op 3 failed.
-    fn fixture() -> AckedDurable {
+    fn check_with_three_writes() -> AckedDurable {
         let mut check = AckedDurable::default();
         for op in 1..=3 {
-            check.on_invoke((9, op), "k", Effect::Value(op));
+            check.on_invoke((9, op), "k", WriteEffect::Put(op));
         }
-        check.on_return((9, 1), OpEnd::Ok, 5).unwrap();
-        check.on_return((9, 2), OpEnd::Unknown, 0).unwrap();
-        check.on_return((9, 3), OpEnd::Fail, 0).unwrap();
+        check.on_return((9, 1), OpOutcome::Ok, 5).unwrap();
+        check.on_return((9, 2), OpOutcome::Unknown, 0).unwrap();
+        check.on_return((9, 3), OpOutcome::Fail, 0).unwrap();
         check
     }
 
-    fn delete(check: &mut AckedDurable, op: u64, end: OpEnd, version: u64) {
-        check.on_invoke((9, op), "k", Effect::Delete);
+    fn record_delete(check: &mut AckedDurable, op: u64, end: OpOutcome, version: u64) {
+        check.on_invoke((9, op), "k", WriteEffect::Delete);
         check.on_return((9, op), end, version).unwrap();
     }
 
     #[test]
     fn acked_or_newer_version_may_be_read() {
-        let check = fixture();
+        let check = check_with_three_writes();
         check.check_read("k", Some((5, 1))).unwrap();
         check.check_read("k", Some((6, 2))).unwrap();
         check.check_read("other", None).unwrap();
@@ -312,16 +315,16 @@ mod tests {
 
     #[test]
     fn newest_version_counts_regardless_of_ack_order() {
-        let mut check = fixture();
-        check.on_invoke((8, 1), "k", Effect::Value(1 << 32 | 1));
-        check.on_return((8, 1), OpEnd::Ok, 4).unwrap();
+        let mut check = check_with_three_writes();
+        check.on_invoke((8, 1), "k", WriteEffect::Put(1 << 32 | 1));
+        check.on_return((8, 1), OpOutcome::Ok, 4).unwrap();
         assert!(check.check_read("k", Some((4, 1 << 32 | 1))).is_err());
         check.check_read("k", Some((5, 1))).unwrap();
     }
 
     #[test]
     fn every_form_of_loss_is_detected() {
-        let check = fixture();
+        let check = check_with_three_writes();
         let missing = check.check_read("k", None).unwrap_err();
         assert_eq!(missing, "k, acknowledged as version 5, is missing");
         let older = check.check_read("k", Some((4, 1))).unwrap_err();
@@ -333,7 +336,7 @@ mod tests {
 
     #[test]
     fn unwritten_and_failed_values_are_violations() {
-        let check = fixture();
+        let check = check_with_three_writes();
         assert!(check.check_read("k", Some((6, 3))).unwrap_err().contains("client 0, op 3"));
         assert!(check.check_read("k", Some((6, 77))).is_err());
         assert!(check.check_read("other", Some((1, 1))).is_err());
@@ -341,18 +344,18 @@ mod tests {
 
     #[test]
     fn two_writes_with_one_version_are_a_violation() {
-        let mut check = fixture();
-        check.on_invoke((8, 1), "k", Effect::Value(1 << 32 | 1));
-        assert!(check.on_return((8, 1), OpEnd::Ok, 5).is_err());
-        let mut check = fixture();
-        check.on_invoke((8, 1), "k", Effect::Delete);
-        let text = check.on_return((8, 1), OpEnd::Ok, 5).unwrap_err();
+        let mut check = check_with_three_writes();
+        check.on_invoke((8, 1), "k", WriteEffect::Put(1 << 32 | 1));
+        assert!(check.on_return((8, 1), OpOutcome::Ok, 5).is_err());
+        let mut check = check_with_three_writes();
+        check.on_invoke((8, 1), "k", WriteEffect::Delete);
+        let text = check.on_return((8, 1), OpOutcome::Ok, 5).unwrap_err();
         assert!(text.ends_with("and a delete were both acknowledged as version 5 of k"), "{text}");
     }
 
     #[test]
     fn value_with_unexpected_version_is_a_violation() {
-        let text = fixture().check_read("k", Some((9, 1))).unwrap_err();
+        let text = check_with_three_writes().check_read("k", Some((9, 1))).unwrap_err();
         assert_eq!(
             text,
             "k reads as the value of client 0, op 1 in version 9, but that value was \
@@ -362,8 +365,8 @@ mod tests {
 
     #[test]
     fn deleted_key_may_be_missing_but_must_not_reappear() {
-        let mut check = fixture();
-        delete(&mut check, 4, OpEnd::Ok, 7);
+        let mut check = check_with_three_writes();
+        record_delete(&mut check, 4, OpOutcome::Ok, 7);
         check.check_read("k", None).unwrap();
         check.check_read("k", Some((8, 2))).expect("op 2 may have taken effect after the delete");
         let reappeared = check.check_read("k", Some((5, 1))).unwrap_err();
@@ -376,24 +379,24 @@ mod tests {
 
     #[test]
     fn delete_with_unknown_outcome_excuses_missing_key() {
-        for end in [OpEnd::Unknown, OpEnd::Ok, OpEnd::Fail] {
-            let mut check = fixture();
-            delete(&mut check, 4, end, if end == OpEnd::Ok { 4 } else { 0 });
+        for end in [OpOutcome::Unknown, OpOutcome::Ok, OpOutcome::Fail] {
+            let mut check = check_with_three_writes();
+            record_delete(&mut check, 4, end, if end == OpOutcome::Ok { 4 } else { 0 });
             check.check_read("k", Some((5, 1))).unwrap();
             let missing = check.check_read("k", None);
-            assert_eq!(missing.is_ok(), end == OpEnd::Unknown, "{end:?}");
+            assert_eq!(missing.is_ok(), end == OpOutcome::Unknown, "{end:?}");
         }
-        let mut check = fixture();
-        check.on_invoke((9, 4), "k", Effect::Delete);
+        let mut check = check_with_three_writes();
+        check.on_invoke((9, 4), "k", WriteEffect::Delete);
         check.check_read("k", None).expect("the delete is in flight");
     }
 
     #[test]
     fn write_after_delete_must_be_durable() {
-        let mut check = fixture();
-        delete(&mut check, 4, OpEnd::Ok, 7);
-        check.on_invoke((9, 5), "k", Effect::Value(5));
-        check.on_return((9, 5), OpEnd::Ok, 8).unwrap();
+        let mut check = check_with_three_writes();
+        record_delete(&mut check, 4, OpOutcome::Ok, 7);
+        check.on_invoke((9, 5), "k", WriteEffect::Put(5));
+        check.on_return((9, 5), OpOutcome::Ok, 8).unwrap();
         check.check_read("k", Some((8, 5))).unwrap();
         assert!(check.check_read("k", None).is_err());
     }

@@ -5,13 +5,13 @@
 use seed::check::Check;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always, reject_argument};
-use crate::generic::client::history::{HistoryCheck, Level};
+use crate::common::entry::{always_check, reject_argument};
+use crate::generic::client::history::{HistoryCheck, HistoryLevel};
 
-pub const WORD: CheckDefinition =
-    always("the operations that clients print satisfy `check.consistency`", make);
+pub const DEFINITION: CheckDefinition =
+    always_check("the operations that clients print satisfy `check.consistency`", make_check);
 
-fn make(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     reject_argument(argument)?;
-    Ok(Box::new(HistoryCheck::new(Level::Configured(None))))
+    Ok(Box::new(HistoryCheck::new(HistoryLevel::FromScenario(None))))
 }

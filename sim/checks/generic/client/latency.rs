@@ -19,16 +19,16 @@
 use std::collections::BTreeMap;
 
 use seed::Time;
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
-use seed::event::{ClientEvent, KernelEvent, OpEnd};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 use crate::common::phase::{ends_load, starts_phase};
-use crate::common::statistics::{quantiles, rate};
+use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 use crate::optional::producer::{self, ProducerEvent};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures clients: write_p50, write_p99, write_max, write_mean, read_p50, read_p99 (latency \
      from request to acknowledgement); write_q1_mean, write_q2_mean, write_q3_mean, \
      write_q4_mean (mean latency of each consecutive quarter of the acknowledged writes); \
@@ -37,91 +37,91 @@ pub const WORD: CheckDefinition = metric_group(
      unknowns, unfinished (operations by outcome); writes_failed (writes that failed or have an \
      unknown outcome); no_ack_max (longest time in which writes were requested and none was \
      acknowledged)",
-    without_argument::<Latency>,
+    make_without_argument::<LatencyMetrics>,
 );
 
 /// The kind of an operation whose latency is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum TimedOpKind {
     Write,
     Read,
 }
 
-impl Kind {
-    fn from_name(name: &str) -> Option<Kind> {
+impl TimedOpKind {
+    fn from_name(name: &str) -> Option<TimedOpKind> {
         match name {
-            "put" | "delete" | "cas" | "produce" | "upsert" => Some(Kind::Write),
-            "get" | "range" | "consume" => Some(Kind::Read),
+            "put" | "delete" | "cas" | "produce" | "upsert" => Some(TimedOpKind::Write),
+            "get" | "range" | "consume" => Some(TimedOpKind::Read),
             _ => None,
         }
     }
 }
 
 #[derive(Default)]
-struct Latency {
+struct LatencyMetrics {
     /// The kind (if timed) and start time of each operation in flight, by (client's host, operation
     /// number).
-    in_flight: BTreeMap<(usize, u64), (Option<Kind>, Time)>,
+    in_flight: BTreeMap<(usize, u64), (Option<TimedOpKind>, Time)>,
     /// Write latencies, in order of acknowledgement.
-    writes: Vec<Time>,
-    reads: Vec<Time>,
+    write_latencies: Vec<Time>,
+    read_latencies: Vec<Time>,
     acks: u64,
     failures: u64,
-    unknowns: u64,
-    /// The number of writes among `failures` and `unknowns`.
+    unknown_outcomes: u64,
+    /// The number of writes among `failures` and `unknown_outcomes`.
     writes_failed: u64,
-    outage: Outage,
-    began: Option<Time>,
-    ended: Option<Time>,
+    outage: WriteOutageTracker,
+    load_began_at: Option<Time>,
+    load_ended_at: Option<Time>,
 }
 
 /// Tracks the longest period in which writes were requested and none was acknowledged.
 #[derive(Default)]
-struct Outage {
+struct WriteOutageTracker {
     /// The number of writes in flight.
-    in_flight: u64,
+    writes_in_flight: u64,
     /// Records in producers' queues, which are not yet part of a write.
-    queued: u64,
+    queued_records: u64,
     /// The start of the current outage. A failed write does not end an outage.
-    since: Option<Time>,
+    current_started_at: Option<Time>,
     /// The time at which the last write completed, with any outcome.
-    last_completed: Time,
+    last_completed_at: Time,
     longest: Option<Time>,
 }
 
-impl Outage {
+impl WriteOutageTracker {
     fn has_pending_writes(&self) -> bool {
-        self.in_flight > 0 || self.queued > 0
+        self.writes_in_flight > 0 || self.queued_records > 0
     }
 
     fn enqueue(&mut self, at: Time, records: u64) {
-        self.queued += records;
-        self.since.get_or_insert(at);
+        self.queued_records += records;
+        self.current_started_at.get_or_insert(at);
     }
 
     fn dequeue(&mut self, records: u64) {
-        self.queued = self.queued.saturating_sub(records);
+        self.queued_records = self.queued_records.saturating_sub(records);
     }
 
     fn on_invoke(&mut self, at: Time) {
-        self.in_flight += 1;
-        self.since.get_or_insert(at);
+        self.writes_in_flight += 1;
+        self.current_started_at.get_or_insert(at);
     }
 
     fn on_return(&mut self, at: Time, acknowledged: bool) {
-        self.in_flight = self.in_flight.saturating_sub(1);
-        self.last_completed = at;
+        self.writes_in_flight = self.writes_in_flight.saturating_sub(1);
+        self.last_completed_at = at;
         if acknowledged {
             self.longest = self.longest_until(at);
-            self.since = self.has_pending_writes().then_some(at);
+            self.current_started_at = self.has_pending_writes().then_some(at);
         }
     }
 
     /// Returns the longest outage up to time `at`, including the current one, or `None` if no write
     /// was requested.
     fn longest_until(&self, at: Time) -> Option<Time> {
-        let at = if self.has_pending_writes() { at } else { self.last_completed };
-        self.longest.max(self.since.map(|since| at.saturating_sub(since)))
+        let at = if self.has_pending_writes() { at } else { self.last_completed_at };
+        self.longest.max(self.current_started_at.map(|since| at.saturating_sub(since)))
     }
 }
 
@@ -133,84 +133,102 @@ fn mean(samples: &[Time]) -> Option<Time> {
 }
 
 /// Returns the means of four consecutive parts of equal size.
-fn quarters(samples: &[Time]) -> Option<[Time; 4]> {
+fn quarter_means(samples: &[Time]) -> Option<[Time; 4]> {
     let part = |i: usize| &samples[samples.len() * i / 4..samples.len() * (i + 1) / 4];
     Some([mean(part(0))?, mean(part(1))?, mean(part(2))?, mean(part(3))?])
 }
 
 /// Returns the mean of each quarter as a metric, and the ratio of the last to the first in
 /// thousandths.
-fn trend(samples: &[Time]) -> Vec<Measure> {
-    let Some(means) = quarters(samples) else { return Vec::new() };
+fn write_trend_metrics(samples: &[Time]) -> Vec<Measure> {
+    let Some(means) = quarter_means(samples) else { return Vec::new() };
     let names = ["write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean"];
-    let time = |(name, value)| Measure { name, value, unit: Unit::Time };
+    let time = |(name, value)| Measure { name, value, unit: MetricUnit::Time };
     let mut out: Vec<Measure> = names.into_iter().zip(means).map(time).collect();
     let slowdown = u128::from(means[3]) * 1000 / u128::from(means[0].max(1));
     let value = u64::try_from(slowdown).unwrap_or(u64::MAX);
-    out.push(Measure { name: "write_slowdown", value, unit: Unit::Ratio });
+    out.push(Measure { name: "write_slowdown", value, unit: MetricUnit::Ratio });
     out
 }
 
-impl Latency {
+impl LatencyMetrics {
     fn on_invoke(&mut self, at: Time, op: (usize, u64), name: &str) {
-        let kind = Kind::from_name(name);
+        let kind = TimedOpKind::from_name(name);
         self.in_flight.insert(op, (kind, at));
-        if kind == Some(Kind::Write) {
+        if kind == Some(TimedOpKind::Write) {
             self.outage.on_invoke(at);
         }
     }
 
-    fn on_return(&mut self, at: Time, op: (usize, u64), end: OpEnd) {
+    fn on_return(&mut self, at: Time, op: (usize, u64), end: OpOutcome) {
         let invoked = self.in_flight.remove(&op);
-        if matches!(invoked, Some((Some(Kind::Write), _))) {
-            self.outage.on_return(at, end == OpEnd::Ok);
-            self.writes_failed += u64::from(end != OpEnd::Ok);
+        if matches!(invoked, Some((Some(TimedOpKind::Write), _))) {
+            self.outage.on_return(at, end == OpOutcome::Ok);
+            self.writes_failed += u64::from(end != OpOutcome::Ok);
         }
         match end {
-            OpEnd::Ok => {
+            OpOutcome::Ok => {
                 self.acks += 1;
                 match invoked {
-                    Some((Some(Kind::Write), invoked)) => self.writes.push(at - invoked),
-                    Some((Some(Kind::Read), invoked)) => self.reads.push(at - invoked),
+                    Some((Some(TimedOpKind::Write), invoked)) => {
+                        self.write_latencies.push(at - invoked)
+                    }
+                    Some((Some(TimedOpKind::Read), invoked)) => {
+                        self.read_latencies.push(at - invoked)
+                    }
                     _ => {}
                 }
             }
-            OpEnd::Fail => self.failures += 1,
-            OpEnd::Unknown => self.unknowns += 1,
+            OpOutcome::Fail => self.failures += 1,
+            OpOutcome::Unknown => self.unknown_outcomes += 1,
         }
     }
 
     fn metrics(&self, now: Time) -> Vec<Measure> {
-        let mut out =
-            quantiles(&self.writes, &[("write_p50", 500), ("write_p99", 990), ("write_max", 1000)]);
-        let write_mean = mean(&self.writes);
-        out.extend(write_mean.map(|value| Measure { name: "write_mean", value, unit: Unit::Time }));
-        out.extend(quantiles(&self.reads, &[("read_p50", 500), ("read_p99", 990)]));
-        out.extend(trend(&self.writes));
-        let began = self.began.unwrap_or(now);
-        let duration = self.ended.unwrap_or(now) - began;
-        let completed = self.acks + self.failures + self.unknowns;
+        let mut out = quantile_metrics(
+            &self.write_latencies,
+            &[("write_p50", 500), ("write_p99", 990), ("write_max", 1000)],
+        );
+        let write_mean = mean(&self.write_latencies);
+        out.extend(write_mean.map(|value| Measure {
+            name: "write_mean",
+            value,
+            unit: MetricUnit::Time,
+        }));
+        out.extend(quantile_metrics(&self.read_latencies, &[("read_p50", 500), ("read_p99", 990)]));
+        out.extend(write_trend_metrics(&self.write_latencies));
+        let began = self.load_began_at.unwrap_or(now);
+        let duration = self.load_ended_at.unwrap_or(now) - began;
+        let completed = self.acks + self.failures + self.unknown_outcomes;
         for (name, count) in [("throughput", self.acks), ("request_rate", completed)] {
-            out.push(Measure { name, value: rate(count, duration), unit: Unit::Rate });
+            out.push(Measure {
+                name,
+                value: milli_rate_per_second(count, duration),
+                unit: MetricUnit::Rate,
+            });
         }
         let counts = [
             ("acks", self.acks),
             ("failures", self.failures),
-            ("unknowns", self.unknowns),
+            ("unknowns", self.unknown_outcomes),
             ("unfinished", self.in_flight.len() as u64),
             ("writes_failed", self.writes_failed),
         ];
-        out.extend(counts.map(|(name, value)| Measure { name, value, unit: Unit::Count }));
-        let outage = self.outage.longest_until(self.ended.unwrap_or(now));
-        out.extend(outage.map(|value| Measure { name: "no_ack_max", value, unit: Unit::Time }));
+        out.extend(counts.map(|(name, value)| Measure { name, value, unit: MetricUnit::Count }));
+        let outage = self.outage.longest_until(self.load_ended_at.unwrap_or(now));
+        out.extend(outage.map(|value| Measure {
+            name: "no_ack_max",
+            value,
+            unit: MetricUnit::Time,
+        }));
         out
     }
 }
 
-impl Check for Latency {
+impl Check for LatencyMetrics {
     hears!(KernelEvent, ClientEvent, ProducerEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(ClientEvent::Invoked { op, kind, value, .. }) => {
                 if *kind == "produce" {
@@ -222,12 +240,12 @@ impl Check for Latency {
                 self.on_return(fact.at, (fact.host, *op), *end);
             }
             Some(_) => {}
-            None if starts_phase(fact, "load") => self.began = Some(fact.at),
-            None if ends_load(fact, view) => self.ended = Some(fact.at),
+            None if starts_phase(fact, "load") => self.load_began_at = Some(fact.at),
+            None if ends_load(fact, view) => self.load_ended_at = Some(fact.at),
             None => {
-                if let Some(count) = producer::submitted(fact) {
+                if let Some(count) = producer::submitted_record_count(fact) {
                     self.outage.enqueue(fact.at, count);
-                } else if let Some(count) = producer::omitted(fact) {
+                } else if let Some(count) = producer::dropped_record_count(fact) {
                     self.outage.dequeue(count);
                 }
             }
@@ -235,7 +253,7 @@ impl Check for Latency {
         Ok(())
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         self.metrics(view.now())
     }
 }
@@ -244,20 +262,20 @@ impl Check for Latency {
 mod tests {
     use super::*;
 
-    fn value(check: &Latency, name: &str) -> Option<u64> {
+    fn metric_value(check: &LatencyMetrics, name: &str) -> Option<u64> {
         check.metrics(900_000_000).iter().find(|m| m.name == name).map(|m| m.value)
     }
 
     #[test]
     fn outcomes_are_counted_and_only_acknowledged_writes_are_timed() {
-        let mut check = Latency { began: Some(0), ..Latency::default() };
-        for (op, end) in [(1, OpEnd::Ok), (2, OpEnd::Fail), (3, OpEnd::Unknown)] {
+        let mut check = LatencyMetrics { load_began_at: Some(0), ..LatencyMetrics::default() };
+        for (op, end) in [(1, OpOutcome::Ok), (2, OpOutcome::Fail), (3, OpOutcome::Unknown)] {
             check.on_invoke(10 * op, (9, op), "put");
             check.on_return(100, (9, op), end);
         }
-        check.on_return(100, (9, 4), OpEnd::Ok);
-        check.ended = Some(500_000_000);
-        let value = |name| value(&check, name);
+        check.on_return(100, (9, 4), OpOutcome::Ok);
+        check.load_ended_at = Some(500_000_000);
+        let value = |name| metric_value(&check, name);
         assert_eq!((value("write_p50"), value("write_max")), (Some(90), Some(90)));
         assert_eq!(
             (value("acks"), value("failures"), value("unknowns")),
@@ -269,58 +287,65 @@ mod tests {
 
     #[test]
     fn reads_and_writes_are_measured_separately() {
-        let mut check = Latency::default();
+        let mut check = LatencyMetrics::default();
         let kinds = ["put", "delete", "cas", "get", "range", "transfer"];
         for (op, kind) in (1..).zip(kinds) {
             check.on_invoke(0, (9, op), kind);
-            check.on_return(10 * op, (9, op), OpEnd::Ok);
+            check.on_return(10 * op, (9, op), OpOutcome::Ok);
         }
         assert_eq!(
-            (check.writes.as_slice(), check.reads.as_slice()),
+            (check.write_latencies.as_slice(), check.read_latencies.as_slice()),
             (&[10, 20, 30][..], &[40, 50][..])
         );
-        assert_eq!((value(&check, "read_p50"), value(&check, "read_p99")), (Some(40), Some(50)));
+        assert_eq!(
+            (metric_value(&check, "read_p50"), metric_value(&check, "read_p99")),
+            (Some(40), Some(50))
+        );
         assert_eq!(check.acks, 6);
     }
 
     #[test]
     fn outage_lasts_from_first_request_to_next_ack() {
         // `op` takes a write's start time, end time and outcome.
-        let mut check = Latency { began: Some(0), ..Latency::default() };
+        let mut check = LatencyMetrics { load_began_at: Some(0), ..LatencyMetrics::default() };
         let mut op = |invoked, ended, end| {
             check.on_invoke(invoked, (9, invoked), "put");
             check.on_return(ended, (9, invoked), end);
-            value(&check, "no_ack_max")
+            metric_value(&check, "no_ack_max")
         };
-        assert_eq!(op(100, 130, OpEnd::Ok), Some(30));
-        assert_eq!(op(500, 520, OpEnd::Ok), Some(30), "no write was requested in between");
-        op(600, 601, OpEnd::Fail);
-        op(650, 670, OpEnd::Unknown);
-        assert_eq!(op(700, 710, OpEnd::Ok), Some(110), "failed writes do not end the outage");
+        assert_eq!(op(100, 130, OpOutcome::Ok), Some(30));
+        assert_eq!(op(500, 520, OpOutcome::Ok), Some(30), "no write was requested in between");
+        op(600, 601, OpOutcome::Fail);
+        op(650, 670, OpOutcome::Unknown);
+        assert_eq!(op(700, 710, OpOutcome::Ok), Some(110), "failed writes do not end the outage");
         check.on_invoke(1_000, (9, 1), "put");
         check.on_invoke(1_010, (9, 2), "put");
-        check.on_return(1_020, (9, 2), OpEnd::Ok);
-        check.ended = Some(1_200);
-        assert_eq!(value(&check, "no_ack_max"), Some(180), "a write is pending when the load ends");
-        assert_eq!(value(&Latency::default(), "no_ack_max"), None);
+        check.on_return(1_020, (9, 2), OpOutcome::Ok);
+        check.load_ended_at = Some(1_200);
+        assert_eq!(
+            metric_value(&check, "no_ack_max"),
+            Some(180),
+            "a write is pending when the load ends"
+        );
+        assert_eq!(metric_value(&LatencyMetrics::default(), "no_ack_max"), None);
     }
 
     #[test]
     fn outage_ends_at_last_failure_without_a_retry() {
-        let mut check = Latency { began: Some(0), ..Latency::default() };
+        let mut check = LatencyMetrics { load_began_at: Some(0), ..LatencyMetrics::default() };
         check.on_invoke(100, (9, 1), "put");
-        check.on_return(140, (9, 1), OpEnd::Fail);
+        check.on_return(140, (9, 1), OpOutcome::Fail);
         check.on_invoke(150, (9, 2), "get");
-        check.on_return(900, (9, 2), OpEnd::Ok);
-        check.ended = Some(1_000);
-        assert_eq!(value(&check, "no_ack_max"), Some(40), "reads do not extend the outage");
+        check.on_return(900, (9, 2), OpOutcome::Ok);
+        check.load_ended_at = Some(1_000);
+        assert_eq!(metric_value(&check, "no_ack_max"), Some(40), "reads do not extend the outage");
         check.on_invoke(700, (9, 3), "put");
-        assert_eq!(value(&check, "no_ack_max"), Some(900), "a retry extends the outage");
+        assert_eq!(metric_value(&check, "no_ack_max"), Some(900), "a retry extends the outage");
     }
 
     #[test]
     fn queued_records_count_as_pending_writes() {
-        let mut outage = Outage::default();
+        let mut outage = WriteOutageTracker::default();
         outage.enqueue(100, 5);
         outage.dequeue(2);
         outage.on_invoke(110);
@@ -334,35 +359,43 @@ mod tests {
 
     #[test]
     fn operation_without_outcome_is_unfinished() {
-        let mut check = Latency::default();
+        let mut check = LatencyMetrics::default();
         for (op, kind) in (1..).zip(["put", "get", "change"]) {
             check.on_invoke(0, (9, op), kind);
         }
-        check.on_return(10, (9, 2), OpEnd::Ok);
-        assert_eq!((value(&check, "acks"), value(&check, "unfinished")), (Some(1), Some(2)));
+        check.on_return(10, (9, 2), OpOutcome::Ok);
+        assert_eq!(
+            (metric_value(&check, "acks"), metric_value(&check, "unfinished")),
+            (Some(1), Some(2))
+        );
     }
 
     #[test]
     fn quarters_show_write_slowdown() {
-        assert_eq!(quarters(&[10, 20, 30, 40, 50, 60, 70, 80]), Some([15, 35, 55, 75]));
-        assert_eq!(quarters(&[1, 2, 3, 4, 5]), Some([1, 2, 3, 4]));
-        assert_eq!(quarters(&[1, 2, 3]), None);
-        let check = Latency { writes: vec![10, 9, 9, 25], ..Latency::default() };
-        assert_eq!(value(&check, "write_slowdown"), Some(2_500));
-        assert_eq!(value(&check, "write_q4_mean"), Some(25));
+        assert_eq!(quarter_means(&[10, 20, 30, 40, 50, 60, 70, 80]), Some([15, 35, 55, 75]));
+        assert_eq!(quarter_means(&[1, 2, 3, 4, 5]), Some([1, 2, 3, 4]));
+        assert_eq!(quarter_means(&[1, 2, 3]), None);
+        let check =
+            LatencyMetrics { write_latencies: vec![10, 9, 9, 25], ..LatencyMetrics::default() };
+        assert_eq!(metric_value(&check, "write_slowdown"), Some(2_500));
+        assert_eq!(metric_value(&check, "write_q4_mean"), Some(25));
     }
 
     #[test]
     fn no_latency_metrics_without_operations() {
-        let all = Latency::default().metrics(5);
+        let all = LatencyMetrics::default().metrics(5);
         assert!(all.iter().all(|m| !m.name.starts_with("write_") && !m.name.starts_with("read_")));
     }
 
     #[test]
     fn description_names_every_metric() {
-        let mut check = Latency { writes: vec![1; 8], reads: vec![1], ..Latency::default() };
+        let mut check = LatencyMetrics {
+            write_latencies: vec![1; 8],
+            read_latencies: vec![1],
+            ..LatencyMetrics::default()
+        };
         check.outage.on_invoke(1);
         assert_eq!(check.metrics(9).len(), 19);
-        assert!(check.metrics(9).iter().all(|m| WORD.about.contains(m.name)));
+        assert!(check.metrics(9).iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 }

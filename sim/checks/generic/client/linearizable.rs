@@ -18,23 +18,23 @@
 
 use std::collections::BTreeMap;
 
-use judge::{Action, Datum, Op, Part, Ruling, Status};
-use seed::check::{Check, Conclusion, Fact, Finding, View};
-use seed::event::{ClientEvent, KernelEvent, OpEnd};
-use seed::evidence::Evidence;
+use judge::{Action, Datum, Op, Ruling, Status, Subhistory};
+use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always;
-use crate::generic::client::history::{ByClientKind, Level};
+use crate::common::entry::always_check;
+use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "for each key, some sequential order of its operations respects real time and explains \
      every response",
-    |argument| ByClientKind::<Linearizable>::make(argument, Level::Linearizable),
+    |argument| ClientKindDispatch::<Linearizable>::make_check(argument, HistoryLevel::Linearizable),
 );
 
 /// The maximum number of search steps for one run, which take about half a second.
-const BUDGET: u64 = 5_000_000;
+const SEARCH_STEPS_MAX: u64 = 5_000_000;
 
 /// The result of a read: (version, value), or `None` if the key is missing.
 type ReadResult = Option<(u64, u64)>;
@@ -42,11 +42,11 @@ type ReadResult = Option<(u64, u64)>;
 /// An operation in flight.
 struct PendingOp {
     kind: &'static str,
-    key: usize,
+    key_index: usize,
     value: u64,
-    call: i64,
+    invoked_at: i64,
     expected_version: Option<u64>,
-    found: Vec<(usize, ReadResult)>,
+    read_results: Vec<(usize, ReadResult)>,
 }
 
 /// An operation's effect on one key. The version in a `Cas` is resolved to a value at the end of
@@ -63,25 +63,25 @@ enum KeyAction {
 /// One operation on a key.
 struct KeyOp {
     host: usize,
-    op: u64,
+    op_number: u64,
     action: KeyAction,
-    call: i64,
+    invoked_at: i64,
     /// The logical time of the response, or `None` if the outcome is unknown.
-    ret: Option<i64>,
+    returned_at: Option<i64>,
 }
 
 #[derive(Default)]
 struct Linearizable {
     /// The logical clock, which advances with every client event.
-    clock: i64,
+    logical_clock: i64,
     /// The logical time at which the final fault began.
     final_fault_at: i64,
-    pending: BTreeMap<(usize, u64), PendingOp>,
+    pending_ops: BTreeMap<(usize, u64), PendingOp>,
     /// The index of each key, by which the other fields refer to it.
     key_indices: BTreeMap<String, usize>,
     ops_by_key: Vec<Vec<KeyOp>>,
     /// The value of each (key, version).
-    versions: BTreeMap<(usize, u64), u64>,
+    value_by_version: BTreeMap<(usize, u64), u64>,
 }
 
 impl Linearizable {
@@ -95,49 +95,62 @@ impl Linearizable {
     }
 
     fn on_invoke(&mut self, id: (usize, u64), kind: &'static str, key: &str, value: u64) {
-        let call = self.clock;
-        let key = self.key_index(key);
+        let invoked_at = self.logical_clock;
+        let key_index = self.key_index(key);
         let expects = None;
-        let found = Vec::new();
-        self.pending.entry(id).or_insert(PendingOp {
+        let read_results = Vec::new();
+        self.pending_ops.entry(id).or_insert(PendingOp {
             kind,
-            key,
+            key_index,
             value,
-            call,
+            invoked_at,
             expected_version: expects,
-            found,
+            read_results,
         });
     }
 
-    fn on_return(&mut self, id: (usize, u64), end: OpEnd, version: u64) {
-        let Some(pending) = self.pending.remove(&id) else { return };
+    fn on_return(&mut self, id: (usize, u64), end: OpOutcome, version: u64) {
+        let Some(pending) = self.pending_ops.remove(&id) else { return };
         match end {
-            OpEnd::Fail => {}
-            OpEnd::Ok => {
+            OpOutcome::Fail => {}
+            OpOutcome::Ok => {
                 if version > 0 && matches!(pending.kind, "put" | "cas") {
-                    self.versions.insert((pending.key, version), pending.value);
+                    self.value_by_version.insert((pending.key_index, version), pending.value);
                 }
-                self.record(id, pending, Some(self.clock));
+                self.record_operation(id, pending, Some(self.logical_clock));
             }
-            OpEnd::Unknown => self.record(id, pending, None),
+            OpOutcome::Unknown => self.record_operation(id, pending, None),
         }
     }
 
     /// Records an operation that took effect, or may have.
-    fn record(&mut self, (host, op): (usize, u64), pending: PendingOp, ret: Option<i64>) {
+    fn record_operation(
+        &mut self,
+        (host, op_number): (usize, u64),
+        pending: PendingOp,
+        returned_at: Option<i64>,
+    ) {
         let action = match (pending.kind, pending.expected_version) {
             ("put", _) | ("cas", None) => KeyAction::Put(pending.value),
             ("cas", Some(version)) => KeyAction::Cas(version, pending.value),
             ("delete", _) => KeyAction::Delete,
             _ => {
-                for (key, found) in pending.found.into_iter().filter(|_| ret.is_some()) {
-                    self.record_read(key, found, (host, op), pending.call, ret);
+                for (key, found) in
+                    pending.read_results.into_iter().filter(|_| returned_at.is_some())
+                {
+                    self.record_read(
+                        key,
+                        found,
+                        (host, op_number),
+                        pending.invoked_at,
+                        returned_at,
+                    );
                 }
                 return;
             }
         };
-        let key_op = KeyOp { host, op, action, call: pending.call, ret };
-        self.ops_by_key[pending.key].push(key_op);
+        let key_op = KeyOp { host, op_number, action, invoked_at: pending.invoked_at, returned_at };
+        self.ops_by_key[pending.key_index].push(key_op);
     }
 
     fn record_read(
@@ -145,43 +158,49 @@ impl Linearizable {
         key: usize,
         found: ReadResult,
         id: (usize, u64),
-        call: i64,
-        ret: Option<i64>,
+        invoked_at: i64,
+        returned_at: Option<i64>,
     ) {
         let action = KeyAction::Read(found.map(|(_, value)| value));
-        self.ops_by_key[key].push(KeyOp { host: id.0, op: id.1, action, call, ret });
+        self.ops_by_key[key].push(KeyOp {
+            host: id.0,
+            op_number: id.1,
+            action,
+            invoked_at,
+            returned_at,
+        });
         if let Some((version, value)) = found {
-            self.versions.insert((key, version), value);
+            self.value_by_version.insert((key, version), value);
         }
     }
 
     /// Converts the operations on one key to the input format of `judge`.
-    fn part(&self, name: &str, key: usize) -> Part {
+    fn key_history(&self, name: &str, key: usize) -> Subhistory {
         let action = |key_action: KeyAction| match key_action {
-            KeyAction::Read(found) => Action::Read(Some(found.map_or(Datum::Absent, value))),
-            KeyAction::Put(put) => Action::Write(value(put)),
+            KeyAction::Read(found) => Action::Read(Some(found.map_or(Datum::Absent, value_label))),
+            KeyAction::Put(put) => Action::Write(value_label(put)),
             KeyAction::Delete => Action::Write(Datum::Absent),
-            KeyAction::Cas(0, new) => Action::Cas(Datum::Absent, value(new), Some(true)),
-            KeyAction::Cas(version, new) => match self.versions.get(&(key, version)) {
-                Some(old) => Action::Cas(value(*old), value(new), Some(true)),
-                None => Action::Write(value(new)),
+            KeyAction::Cas(0, new) => Action::Cas(Datum::Absent, value_label(new), Some(true)),
+            KeyAction::Cas(version, new) => match self.value_by_version.get(&(key, version)) {
+                Some(old) => Action::Cas(value_label(*old), value_label(new), Some(true)),
+                None => Action::Write(value_label(new)),
             },
         };
         let op = |key_op: &KeyOp| Op {
-            id: key_op.op.into(),
+            id: key_op.op_number.into(),
             client: Some(key_op.host.to_string()),
             action: action(key_op.action),
-            call: key_op.call,
-            ret: key_op.ret,
-            status: if key_op.ret.is_some() { Status::Ok } else { Status::Unknown },
+            call: key_op.invoked_at,
+            ret: key_op.returned_at,
+            status: if key_op.returned_at.is_some() { Status::Ok } else { Status::Unknown },
         };
         let ops = self.ops_by_key[key].iter().map(op).collect();
-        Part { key: Some(name.to_string()), init: Datum::Absent, ops }
+        Subhistory { key: Some(name.to_string()), init: Datum::Absent, ops }
     }
 
-    fn judge(&mut self, budget: u64, name: impl Fn(usize) -> String) -> Conclusion {
-        for (id, pending) in std::mem::take(&mut self.pending) {
-            self.record(id, pending, None);
+    fn check_all_keys(&mut self, budget: u64, name: impl Fn(usize) -> String) -> Conclusion {
+        for (id, pending) in std::mem::take(&mut self.pending_ops) {
+            self.record_operation(id, pending, None);
         }
         // Check short histories first, so that a long one cannot use up their budget.
         let mut keys: Vec<(&String, usize)> =
@@ -190,10 +209,10 @@ impl Linearizable {
         let mut remaining = budget;
         let mut undecided = None;
         for (key, number) in keys {
-            let part = self.part(key, number);
+            let part = self.key_history(key, number);
             match judge::decide(&part, &mut remaining) {
                 Ruling::Linearizable => {}
-                Ruling::Violated => return Conclusion::Violated(finding(&part, &name)),
+                Ruling::Violated => return Conclusion::Violated(violation_finding(&part, &name)),
                 Ruling::Unknown => {
                     remaining = 0;
                     let why = format!(
@@ -210,7 +229,7 @@ impl Linearizable {
 }
 
 /// Converts a value to its name in messages: the client and the operation that wrote it.
-fn value(id: u64) -> Datum {
+fn value_label(id: u64) -> Datum {
     match id {
         u64::MAX => Datum::Text("damaged".to_string()),
         id => Datum::Text(format!("{}:{}", id >> 32, id & 0xffff_ffff)),
@@ -218,9 +237,10 @@ fn value(id: u64) -> Datum {
 }
 
 /// Describes why the history of one key is not linearizable.
-fn finding(part: &Part, name: &impl Fn(usize) -> String) -> Finding {
+fn violation_finding(part: &Subhistory, name: &impl Fn(usize) -> String) -> Finding {
     let key = part.key.as_deref().unwrap_or("");
-    let Some(failure) = judge::decide_all(std::slice::from_ref(part), BUDGET).failure else {
+    let Some(failure) = judge::decide_all(std::slice::from_ref(part), SEARCH_STEPS_MAX).failure
+    else {
         return Finding {
             hosts: Vec::new(),
             text: format!("the history of {key} is not linearizable"),
@@ -228,38 +248,38 @@ fn finding(part: &Part, name: &impl Fn(usize) -> String) -> Finding {
     };
     let op = &part.ops[failure.op];
     let host = op.client.as_deref().and_then(|c| c.parse().ok()).unwrap_or(0);
-    let possible = judge::account(part, &failure).possible;
+    let possible = judge::explain_violation(part, &failure).possible;
     let possible = match possible.as_slice() {
         [] => "not linearizable in any order of the operations".to_string(),
         some => format!("not linearizable, expected {}", some[..some.len().min(4)].join(" or ")),
     };
     let text = format!("{key}, op {} of {}: {}; {possible}", op.id, name(host), op.action);
-    Finding::at(host, text)
+    Finding::on_host(host, text)
 }
 
 impl Check for Linearizable {
     hears!(KernelEvent, ClientEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(KernelEvent::Phase { name: "blackout" }) = fact.get() {
-            self.clock += 1;
-            self.final_fault_at = self.clock;
+            self.logical_clock += 1;
+            self.final_fault_at = self.logical_clock;
         }
         let Some(event) = fact.get::<ClientEvent>() else { return Ok(()) };
-        self.clock += 1;
+        self.logical_clock += 1;
         match event {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
                 self.on_invoke((fact.host, *op), kind, key, *value);
             }
             ClientEvent::Expects { op, version, .. } => {
-                if let Some(pending) = self.pending.get_mut(&(fact.host, *op)) {
+                if let Some(pending) = self.pending_ops.get_mut(&(fact.host, *op)) {
                     pending.expected_version = Some(*version);
                 }
             }
             ClientEvent::Read { op, key, found, .. } => {
                 let key = self.key_index(key);
-                if let Some(pending) = self.pending.get_mut(&(fact.host, *op)) {
-                    pending.found.push((key, *found));
+                if let Some(pending) = self.pending_ops.get_mut(&(fact.host, *op)) {
+                    pending.read_results.push((key, *found));
                 }
             }
             ClientEvent::Returned { op, end, version, .. } => {
@@ -267,7 +287,7 @@ impl Check for Linearizable {
             }
             ClientEvent::ReadBack { key, found, .. } => {
                 let call = self.final_fault_at;
-                let ret = Some(self.clock);
+                let ret = Some(self.logical_clock);
                 let key = self.key_index(key);
                 self.record_read(key, *found, (fact.host, 0), call, ret);
             }
@@ -276,17 +296,17 @@ impl Check for Linearizable {
         Ok(())
     }
 
-    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
-        self.judge(BUDGET, |host| view.name(host).to_string())
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        self.check_all_keys(SEARCH_STEPS_MAX, |host| view.host_name(host).to_string())
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
         let reads = self
             .ops_by_key
             .iter()
             .flatten()
             .filter(|key_op| matches!(key_op.action, KeyAction::Read(_)));
-        Evidence::default().count(reads.count() as u64, "reads linearizable")
+        CheckEvidence::default().with_count(reads.count() as u64, "reads linearizable")
     }
 }
 
@@ -296,49 +316,71 @@ mod tests {
 
     /// Builds a history step by step and checks it.
     #[derive(Default)]
-    struct Script(Linearizable);
+    struct LinearizabilityScript(Linearizable);
 
-    impl Script {
-        fn invoke(&mut self, client: usize, op: u64, kind: &'static str) -> &mut Script {
-            self.invoke_on("k", client, op, kind)
+    impl LinearizabilityScript {
+        fn invoke(
+            &mut self,
+            client: usize,
+            op: u64,
+            kind: &'static str,
+        ) -> &mut LinearizabilityScript {
+            self.invoke_on_key("k", client, op, kind)
         }
 
-        fn invoke_on(
+        fn invoke_on_key(
             &mut self,
             key: &str,
             client: usize,
             op: u64,
             kind: &'static str,
-        ) -> &mut Script {
-            self.0.clock += 1;
+        ) -> &mut LinearizabilityScript {
+            self.0.logical_clock += 1;
             let value = (client as u64) << 32 | op;
             self.0.on_invoke((client, op), kind, key, value);
             self
         }
 
-        fn expect(&mut self, client: usize, op: u64, version: u64) -> &mut Script {
+        fn expect_version(
+            &mut self,
+            client: usize,
+            op: u64,
+            version: u64,
+        ) -> &mut LinearizabilityScript {
             self.0
-                .pending
+                .pending_ops
                 .get_mut(&(client, op))
                 .expect("the operation was invoked")
                 .expected_version = Some(version);
             self
         }
 
-        fn complete(&mut self, client: usize, op: u64, end: OpEnd, version: u64) -> &mut Script {
-            self.0.clock += 1;
+        fn complete(
+            &mut self,
+            client: usize,
+            op: u64,
+            end: OpOutcome,
+            version: u64,
+        ) -> &mut LinearizabilityScript {
+            self.0.logical_clock += 1;
             self.0.on_return((client, op), end, version);
             self
         }
 
-        fn complete_read(&mut self, client: usize, op: u64, found: ReadResult) -> &mut Script {
-            let pending = self.0.pending.get_mut(&(client, op)).expect("the operation was invoked");
-            pending.found.push((pending.key, found));
-            self.complete(client, op, OpEnd::Ok, 0)
+        fn complete_read(
+            &mut self,
+            client: usize,
+            op: u64,
+            found: ReadResult,
+        ) -> &mut LinearizabilityScript {
+            let pending =
+                self.0.pending_ops.get_mut(&(client, op)).expect("the operation was invoked");
+            pending.read_results.push((pending.key_index, found));
+            self.complete(client, op, OpOutcome::Ok, 0)
         }
 
         fn check(&mut self) -> Result<(), String> {
-            match self.check_with_budget(BUDGET) {
+            match self.check_with_budget(SEARCH_STEPS_MAX) {
                 Conclusion::Holds => Ok(()),
                 Conclusion::Violated(finding) => Err(finding.text),
                 Conclusion::Undecided(why) => Err(why),
@@ -346,48 +388,53 @@ mod tests {
         }
 
         fn check_with_budget(&mut self, budget: u64) -> Conclusion {
-            self.0.judge(budget, |host| format!("c{host}"))
+            self.0.check_all_keys(budget, |host| format!("c{host}"))
         }
     }
 
-    const ONE: u64 = 1 << 32 | 1;
+    const CLIENT_1_OP_1_VALUE: u64 = 1 << 32 | 1;
 
     #[test]
     fn read_must_return_last_write() {
-        let mut script = Script::default();
-        script.invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5);
-        script.invoke(2, 1, "get").complete_read(2, 1, Some((5, ONE)));
-        script.invoke(1, 2, "delete").complete(1, 2, OpEnd::Ok, 6);
+        let mut script = LinearizabilityScript::default();
+        script.invoke(1, 1, "put").complete(1, 1, OpOutcome::Ok, 5);
+        script.invoke(2, 1, "get").complete_read(2, 1, Some((5, CLIENT_1_OP_1_VALUE)));
+        script.invoke(1, 2, "delete").complete(1, 2, OpOutcome::Ok, 6);
         script.invoke(2, 2, "get").complete_read(2, 2, None);
         assert_eq!(script.check(), Ok(()));
-        let mut script = Script::default();
-        script.invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5);
-        script.invoke(1, 2, "delete").complete(1, 2, OpEnd::Ok, 6);
-        script.invoke(2, 2, "get").complete_read(2, 2, Some((5, ONE)));
+        let mut script = LinearizabilityScript::default();
+        script.invoke(1, 1, "put").complete(1, 1, OpOutcome::Ok, 5);
+        script.invoke(1, 2, "delete").complete(1, 2, OpOutcome::Ok, 6);
+        script.invoke(2, 2, "get").complete_read(2, 2, Some((5, CLIENT_1_OP_1_VALUE)));
         let text = "k, op 2 of c2: read -> \"1:1\"; not linearizable, expected read -> absent";
         assert_eq!(script.check(), Err(text.to_string()));
     }
 
     #[test]
     fn unknown_write_may_take_effect_late_but_only_once() {
-        let mut script = Script::default();
-        script.invoke(1, 1, "put").complete(1, 1, OpEnd::Unknown, 0);
-        script.invoke(2, 1, "put").complete(2, 1, OpEnd::Ok, 3);
+        let mut script = LinearizabilityScript::default();
+        script.invoke(1, 1, "put").complete(1, 1, OpOutcome::Unknown, 0);
+        script.invoke(2, 1, "put").complete(2, 1, OpOutcome::Ok, 3);
         script.invoke(3, 1, "get").complete_read(3, 1, Some((3, 2 << 32 | 1)));
-        script.invoke(3, 2, "get").complete_read(3, 2, Some((4, ONE)));
+        script.invoke(3, 2, "get").complete_read(3, 2, Some((4, CLIENT_1_OP_1_VALUE)));
         assert_eq!(script.check(), Ok(()));
-        script.invoke(2, 2, "put").complete(2, 2, OpEnd::Ok, 5);
-        script.invoke(3, 3, "get").complete_read(3, 3, Some((6, ONE)));
+        script.invoke(2, 2, "put").complete(2, 2, OpOutcome::Ok, 5);
+        script.invoke(3, 3, "get").complete_read(3, 3, Some((6, CLIENT_1_OP_1_VALUE)));
         assert!(script.check().is_err());
     }
 
     #[test]
     fn cas_succeeds_only_on_expected_version() {
         let run = |expected: u64| {
-            let mut script = Script::default();
-            script.invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5);
-            script.invoke(2, 1, "put").complete(2, 1, OpEnd::Ok, 6);
-            script.invoke(1, 2, "cas").expect(1, 2, expected).complete(1, 2, OpEnd::Ok, 7);
+            let mut script = LinearizabilityScript::default();
+            script.invoke(1, 1, "put").complete(1, 1, OpOutcome::Ok, 5);
+            script.invoke(2, 1, "put").complete(2, 1, OpOutcome::Ok, 6);
+            script.invoke(1, 2, "cas").expect_version(1, 2, expected).complete(
+                1,
+                2,
+                OpOutcome::Ok,
+                7,
+            );
             script.check()
         };
         assert_eq!(run(6), Ok(()));
@@ -397,14 +444,14 @@ mod tests {
 
     #[test]
     fn retried_operation_counts_once() {
-        let mut script = Script::default();
-        script.invoke(1, 1, "put").invoke(1, 1, "put").complete(1, 1, OpEnd::Ok, 5).complete(
+        let mut script = LinearizabilityScript::default();
+        script.invoke(1, 1, "put").invoke(1, 1, "put").complete(1, 1, OpOutcome::Ok, 5).complete(
             1,
             1,
-            OpEnd::Ok,
+            OpOutcome::Ok,
             5,
         );
-        script.invoke(2, 1, "get").complete_read(2, 1, Some((5, ONE)));
+        script.invoke(2, 1, "get").complete_read(2, 1, Some((5, CLIENT_1_OP_1_VALUE)));
         assert_eq!(script.check(), Ok(()));
         assert_eq!(script.0.ops_by_key[0].len(), 2);
     }
@@ -412,14 +459,14 @@ mod tests {
     #[test]
     fn exhausted_budget_leaves_long_histories_undecided() {
         let long = || {
-            let mut script = Script::default();
+            let mut script = LinearizabilityScript::default();
             for op in 1..=40 {
-                script.invoke(1, op, "put").complete(1, op, OpEnd::Ok, op);
+                script.invoke(1, op, "put").complete(1, op, OpOutcome::Ok, op);
                 script.invoke(2, op, "get").complete_read(2, op, Some((op, 1 << 32 | op)));
             }
             script
         };
-        assert_eq!(long().check_with_budget(BUDGET), Conclusion::Holds);
+        assert_eq!(long().check_with_budget(SEARCH_STEPS_MAX), Conclusion::Holds);
         let why =
             "k: 80 operations are too many to order; the linearizability search ran out of budget"
                 .to_string();
@@ -427,8 +474,8 @@ mod tests {
         // A key with a short history is still checked, wherever its name sorts.
         for small in ["a", "z"] {
             let mut script = long();
-            script.invoke_on(small, 1, 41, "put").complete(1, 41, OpEnd::Ok, 50);
-            script.invoke_on(small, 1, 42, "get").complete_read(1, 42, None);
+            script.invoke_on_key(small, 1, 41, "put").complete(1, 41, OpOutcome::Ok, 50);
+            script.invoke_on_key(small, 1, 42, "get").complete_read(1, 42, None);
             assert!(matches!(script.check_with_budget(400), Conclusion::Violated(_)), "{small}");
         }
     }

@@ -19,27 +19,27 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use seed::check::{Check, Fact, Finding, View};
-use seed::event::{ClientEvent, KernelEvent, OpEnd};
-use seed::evidence::Evidence;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always;
+use crate::common::entry::always_check;
 use crate::common::phase::ends_load;
-use crate::generic::client::history::{ByClientKind, Level};
+use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const WORD: CheckDefinition = always(
+pub const DEFINITION: CheckDefinition = always_check(
     "no read returns an older version than one that was acknowledged, or returned by another \
      read, before it began",
-    |argument| ByClientKind::<ReadFresh>::make(argument, Level::Linearizable),
+    |argument| ClientKindDispatch::<ReadFresh>::make_check(argument, HistoryLevel::Linearizable),
 );
 
 /// An operation's id: (client host, operation number).
-type Op = (usize, u64);
+type OpId = (usize, u64);
 
 /// How a version became known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
+enum VersionSource {
     Written,
     Deleted,
     Read,
@@ -49,46 +49,48 @@ enum Source {
 
 /// A lower bound on the version that reads of a key may return.
 #[derive(Clone, Copy, Debug)]
-struct Floor {
+struct VersionFloor {
     /// The bound applies to reads that began at or after this logical time.
-    since: u64,
+    applies_from: u64,
     version: u64,
-    source: Source,
+    source: VersionSource,
 }
 
-impl Floor {
+impl VersionFloor {
     /// Returns the sort key of the bound: its version, then whether that version was deleted.
-    fn rank(&self) -> (u64, bool) {
-        (self.version, matches!(self.source, Source::Deleted | Source::ReadMissing))
+    fn sort_key(&self) -> (u64, bool) {
+        (self.version, matches!(self.source, VersionSource::Deleted | VersionSource::ReadMissing))
     }
 }
 
 /// The known versions and deletes of one key.
 #[derive(Default)]
-struct KeyState {
+struct KeyVersions {
     /// Lower bounds, ascending by time and rank. The last is current; the others apply to reads in
     /// flight.
-    floors: VecDeque<Floor>,
+    floors: VecDeque<VersionFloor>,
     /// The highest version of an acknowledged delete.
-    deleted: u64,
+    max_deleted_version: u64,
     /// The number of deletes that are in flight or have an unknown outcome.
     possible_deletes: u64,
 }
 
-impl KeyState {
-    fn raise(&mut self, floor: Floor, oldest_read: u64) {
-        if self.floors.back().is_some_and(|f| f.rank() >= floor.rank()) || floor.version == 0 {
+impl KeyVersions {
+    fn raise_floor(&mut self, floor: VersionFloor, oldest_read: u64) {
+        if self.floors.back().is_some_and(|f| f.sort_key() >= floor.sort_key())
+            || floor.version == 0
+        {
             return;
         }
         self.floors.push_back(floor);
-        while self.floors.get(1).is_some_and(|next| next.since <= oldest_read) {
+        while self.floors.get(1).is_some_and(|next| next.applies_from <= oldest_read) {
             self.floors.pop_front();
         }
     }
 
     /// Returns the lower bound for a read that began at logical time `began`.
-    fn floor(&self, began: u64) -> Option<&Floor> {
-        self.floors.iter().rev().find(|f| f.since <= began)
+    fn floor_at(&self, began: u64) -> Option<&VersionFloor> {
+        self.floors.iter().rev().find(|f| f.applies_from <= began)
     }
 }
 
@@ -96,88 +98,91 @@ impl KeyState {
 #[derive(Default)]
 struct ReadFresh {
     reads_checked: u64,
-    keys: BTreeMap<String, KeyState>,
+    keys: BTreeMap<String, KeyVersions>,
     /// The key of each write in flight, and whether the write is a delete.
-    writes: BTreeMap<Op, (String, bool)>,
-    /// Reads in flight and their start times. `began` holds the same reads, sorted by start time.
-    reads: BTreeMap<Op, u64>,
-    began: BTreeSet<(u64, Op)>,
+    writes_in_flight: BTreeMap<OpId, (String, bool)>,
+    /// Reads in flight and their start times. `reads_by_start_time` holds the same reads, sorted by start time.
+    reads_in_flight: BTreeMap<OpId, u64>,
+    reads_by_start_time: BTreeSet<(u64, OpId)>,
     /// A logical clock that advances whenever a version is observed.
-    clock: u64,
+    logical_clock: u64,
 }
 
 impl ReadFresh {
-    fn begin_write(&mut self, op: Op, key: &str, is_delete: bool) {
-        self.writes.insert(op, (key.to_string(), is_delete));
-        self.key(key).possible_deletes += u64::from(is_delete);
+    fn begin_write(&mut self, op: OpId, key: &str, is_delete: bool) {
+        self.writes_in_flight.insert(op, (key.to_string(), is_delete));
+        self.key_versions_mut(key).possible_deletes += u64::from(is_delete);
     }
 
-    fn begin_read(&mut self, op: Op) {
-        self.reads.insert(op, self.clock);
-        self.began.insert((self.clock, op));
+    fn begin_read(&mut self, op: OpId) {
+        self.reads_in_flight.insert(op, self.logical_clock);
+        self.reads_by_start_time.insert((self.logical_clock, op));
     }
 
-    fn complete(&mut self, op: Op, end: OpEnd, version: u64) {
-        if let Some(began) = self.reads.remove(&op) {
-            self.began.remove(&(began, op));
+    fn complete_operation(&mut self, op: OpId, end: OpOutcome, version: u64) {
+        if let Some(began) = self.reads_in_flight.remove(&op) {
+            self.reads_by_start_time.remove(&(began, op));
         }
-        let Some((name, is_delete)) = self.writes.remove(&op) else { return };
-        let source = if is_delete { Source::Deleted } else { Source::Written };
+        let Some((name, is_delete)) = self.writes_in_flight.remove(&op) else { return };
+        let source = if is_delete { VersionSource::Deleted } else { VersionSource::Written };
         let key = self.keys.get_mut(&name).expect("the key was inserted when the write began");
         match end {
-            OpEnd::Ok if version > 0 => {
+            OpOutcome::Ok if version > 0 => {
                 if is_delete {
                     key.possible_deletes -= 1;
-                    key.deleted = key.deleted.max(version);
+                    key.max_deleted_version = key.max_deleted_version.max(version);
                 }
-                self.raise(&name, version, source);
+                self.raise_floor(&name, version, source);
             }
-            OpEnd::Fail => key.possible_deletes -= u64::from(is_delete),
-            OpEnd::Ok | OpEnd::Unknown => {}
+            OpOutcome::Fail => key.possible_deletes -= u64::from(is_delete),
+            OpOutcome::Ok | OpOutcome::Unknown => {}
         }
     }
 
-    fn raise(&mut self, name: &str, version: u64, source: Source) {
-        self.clock += 1;
-        let oldest = self.began.first().map_or(self.clock, |(began, _)| *began);
-        let floor = Floor { since: self.clock, version, source };
-        self.key(name).raise(floor, oldest);
+    fn raise_floor(&mut self, name: &str, version: u64, source: VersionSource) {
+        self.logical_clock += 1;
+        let oldest =
+            self.reads_by_start_time.first().map_or(self.logical_clock, |(began, _)| *began);
+        let floor = VersionFloor { applies_from: self.logical_clock, version, source };
+        self.key_versions_mut(name).raise_floor(floor, oldest);
     }
 
-    fn key(&mut self, name: &str) -> &mut KeyState {
+    fn key_versions_mut(&mut self, name: &str) -> &mut KeyVersions {
         if !self.keys.contains_key(name) {
-            self.keys.insert(name.to_string(), KeyState::default());
+            self.keys.insert(name.to_string(), KeyVersions::default());
         }
         self.keys.get_mut(name).expect("inserted above")
     }
 
     /// Checks the version that a read returned (`None` if the key was missing). The error describes
     /// the violation.
-    fn check_read(&mut self, op: Op, name: &str, found: Option<u64>) -> Result<(), String> {
-        let Some(began) = self.reads.get(&op) else { return Ok(()) };
+    fn check_read(&mut self, op: OpId, name: &str, found: Option<u64>) -> Result<(), String> {
+        let Some(began) = self.reads_in_flight.get(&op) else { return Ok(()) };
         let key = self.keys.get(name);
-        let floor = key.and_then(|key| key.floor(*began)).copied();
+        let floor = key.and_then(|key| key.floor_at(*began)).copied();
         let result = match (key, floor, found) {
             (Some(key), Some(floor), None) => {
-                let gone = key.possible_deletes > 0 || key.deleted >= floor.version;
+                let gone = key.possible_deletes > 0 || key.max_deleted_version >= floor.version;
                 if gone { Ok(()) } else { Err((floor, "nothing".to_string())) }
             }
-            (_, Some(floor), Some(version)) if (version, false) < floor.rank() => {
+            (_, Some(floor), Some(version)) if (version, false) < floor.sort_key() => {
                 Err((floor, format!("version {version}")))
             }
             _ => Ok(()),
         };
         match (floor, found) {
-            (_, Some(version)) => self.raise(name, version, Source::Read),
-            (Some(floor), None) => self.raise(name, floor.version, Source::ReadMissing),
+            (_, Some(version)) => self.raise_floor(name, version, VersionSource::Read),
+            (Some(floor), None) => {
+                self.raise_floor(name, floor.version, VersionSource::ReadMissing)
+            }
             (None, None) => {}
         }
         result.map_err(|(floor, what)| {
             let how = match floor.source {
-                Source::Written => "acknowledged",
-                Source::Deleted => "acknowledged as deleted",
-                Source::Read => "found by a read",
-                Source::ReadMissing => "seen as deleted by a read",
+                VersionSource::Written => "acknowledged",
+                VersionSource::Deleted => "acknowledged as deleted",
+                VersionSource::Read => "found by a read",
+                VersionSource::ReadMissing => "seen as deleted by a read",
             };
             let version = floor.version;
             format!("found {what}, though version {version} had been {how} before the read began")
@@ -185,18 +190,18 @@ impl ReadFresh {
     }
 
     /// Forgets the reads in flight, which will not complete after the load phase.
-    fn end_load(&mut self) {
-        self.reads.clear();
-        self.began.clear();
+    fn forget_reads_in_flight(&mut self) {
+        self.reads_in_flight.clear();
+        self.reads_by_start_time.clear();
     }
 }
 
 impl Check for ReadFresh {
     hears!(KernelEvent, ClientEvent);
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if ends_load(fact, view) {
-            self.end_load();
+            self.forget_reads_in_flight();
         }
         match fact.get() {
             Some(ClientEvent::Invoked { op, kind, key, .. }) => match *kind {
@@ -206,15 +211,16 @@ impl Check for ReadFresh {
                 _ => {}
             },
             Some(ClientEvent::Returned { op, end, version, .. }) => {
-                self.complete((fact.host, *op), *end, *version);
+                self.complete_operation((fact.host, *op), *end, *version);
             }
             Some(ClientEvent::Read { op, key, found, .. }) => {
                 self.reads_checked += 1;
                 let result =
                     self.check_read((fact.host, *op), key, found.map(|(version, _)| version));
                 return result.map_err(|text| {
-                    let text = format!("op {op} of {} read {key} and {text}", view.name(fact.host));
-                    Finding::at(fact.host, text)
+                    let text =
+                        format!("op {op} of {} read {key} and {text}", view.host_name(fact.host));
+                    Finding::on_host(fact.host, text)
                 });
             }
             _ => {}
@@ -222,8 +228,8 @@ impl Check for ReadFresh {
         Ok(())
     }
 
-    fn evidence(&self, _: &View<'_>) -> Evidence {
-        Evidence::default().count(self.reads_checked, "reads fresh")
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        CheckEvidence::default().with_count(self.reads_checked, "reads fresh")
     }
 }
 
@@ -231,42 +237,42 @@ impl Check for ReadFresh {
 mod tests {
     use super::*;
 
-    const READ: Op = (9, 100);
+    const READ_OP_ID: OpId = (9, 100);
 
-    fn write(check: &mut ReadFresh, op: Op, version: u64) {
+    fn record_acked_write(check: &mut ReadFresh, op: OpId, version: u64) {
         check.begin_write(op, "k", false);
-        check.complete(op, OpEnd::Ok, version);
+        check.complete_operation(op, OpOutcome::Ok, version);
     }
 
-    fn delete(check: &mut ReadFresh, op: Op, end: OpEnd, version: u64) {
+    fn record_delete(check: &mut ReadFresh, op: OpId, end: OpOutcome, version: u64) {
         check.begin_write(op, "k", true);
-        check.complete(op, end, version);
+        check.complete_operation(op, end, version);
     }
 
     /// Returns a check in which key `k` was acknowledged at version 5 before a read began.
     fn with_pending_read() -> ReadFresh {
         let mut check = ReadFresh::default();
-        write(&mut check, (8, 1), 5);
-        check.begin_read(READ);
+        record_acked_write(&mut check, (8, 1), 5);
+        check.begin_read(READ_OP_ID);
         check
     }
 
     #[test]
     fn acknowledged_or_newer_version_passes() {
         for version in [5, 6, 90] {
-            with_pending_read().check_read(READ, "k", Some(version)).unwrap();
+            with_pending_read().check_read(READ_OP_ID, "k", Some(version)).unwrap();
         }
-        with_pending_read().check_read(READ, "other", None).unwrap();
+        with_pending_read().check_read(READ_OP_ID, "other", None).unwrap();
     }
 
     #[test]
     fn older_version_or_missing_key_fails() {
-        let text = with_pending_read().check_read(READ, "k", Some(4)).unwrap_err();
+        let text = with_pending_read().check_read(READ_OP_ID, "k", Some(4)).unwrap_err();
         assert_eq!(
             text,
             "found version 4, though version 5 had been acknowledged before the read began"
         );
-        let text = with_pending_read().check_read(READ, "k", None).unwrap_err();
+        let text = with_pending_read().check_read(READ_OP_ID, "k", None).unwrap_err();
         assert!(text.starts_with("found nothing, though version 5"), "{text}");
     }
 
@@ -274,10 +280,10 @@ mod tests {
     fn concurrent_write_does_not_constrain_read() {
         let mut check = with_pending_read();
         for version in 6..200 {
-            write(&mut check, (8, version), version);
+            record_acked_write(&mut check, (8, version), version);
         }
-        check.check_read(READ, "k", Some(5)).unwrap();
-        assert!(check.check_read(READ, "k", Some(4)).is_err());
+        check.check_read(READ_OP_ID, "k", Some(5)).unwrap();
+        assert!(check.check_read(READ_OP_ID, "k", Some(4)).is_err());
         check.begin_read((7, 1));
         assert!(check.check_read((7, 1), "k", Some(198)).is_err());
     }
@@ -286,16 +292,16 @@ mod tests {
     fn obsolete_bounds_are_dropped() {
         let mut check = ReadFresh::default();
         for version in 1..100 {
-            write(&mut check, (8, version), version);
+            record_acked_write(&mut check, (8, version), version);
         }
         assert_eq!(check.keys["k"].floors.len(), 1);
-        check.begin_read(READ);
+        check.begin_read(READ_OP_ID);
         for version in 100..110 {
-            write(&mut check, (8, version), version);
+            record_acked_write(&mut check, (8, version), version);
         }
         assert_eq!(check.keys["k"].floors.len(), 11);
-        check.complete(READ, OpEnd::Ok, 0);
-        write(&mut check, (8, 110), 110);
+        check.complete_operation(READ_OP_ID, OpOutcome::Ok, 0);
+        record_acked_write(&mut check, (8, 110), 110);
         assert_eq!(check.keys["k"].floors.len(), 1);
     }
 
@@ -303,31 +309,34 @@ mod tests {
     fn key_may_be_missing_after_possible_delete() {
         let mut in_flight = with_pending_read();
         in_flight.begin_write((8, 2), "k", true);
-        in_flight.check_read(READ, "k", None).unwrap();
+        in_flight.check_read(READ_OP_ID, "k", None).unwrap();
         let mut unknown = with_pending_read();
-        delete(&mut unknown, (8, 2), OpEnd::Unknown, 0);
-        unknown.check_read(READ, "k", None).unwrap();
+        record_delete(&mut unknown, (8, 2), OpOutcome::Unknown, 0);
+        unknown.check_read(READ_OP_ID, "k", None).unwrap();
         let mut later = with_pending_read();
-        delete(&mut later, (8, 2), OpEnd::Ok, 6);
-        later.check_read(READ, "k", None).unwrap();
+        record_delete(&mut later, (8, 2), OpOutcome::Ok, 6);
+        later.check_read(READ_OP_ID, "k", None).unwrap();
         let mut earlier = with_pending_read();
-        delete(&mut earlier, (8, 2), OpEnd::Ok, 4);
-        assert!(earlier.check_read(READ, "k", None).is_err());
+        record_delete(&mut earlier, (8, 2), OpOutcome::Ok, 4);
+        assert!(earlier.check_read(READ_OP_ID, "k", None).is_err());
         let mut failed = with_pending_read();
-        delete(&mut failed, (8, 2), OpEnd::Fail, 0);
-        assert!(failed.check_read(READ, "k", None).is_err());
+        record_delete(&mut failed, (8, 2), OpOutcome::Fail, 0);
+        assert!(failed.check_read(READ_OP_ID, "k", None).is_err());
     }
 
     #[test]
     fn deleted_key_stays_deleted_until_later_write() {
         let mut check = ReadFresh::default();
-        write(&mut check, (8, 1), 5);
-        delete(&mut check, (8, 2), OpEnd::Ok, 7);
-        check.begin_read(READ);
-        check.check_read(READ, "k", None).unwrap();
-        check.check_read(READ, "k", Some(8)).unwrap();
+        record_acked_write(&mut check, (8, 1), 5);
+        record_delete(&mut check, (8, 2), OpOutcome::Ok, 7);
+        check.begin_read(READ_OP_ID);
+        check.check_read(READ_OP_ID, "k", None).unwrap();
+        check.check_read(READ_OP_ID, "k", Some(8)).unwrap();
         assert!(
-            check.check_read(READ, "k", Some(5)).unwrap_err().contains("acknowledged as deleted")
+            check
+                .check_read(READ_OP_ID, "k", Some(5))
+                .unwrap_err()
+                .contains("acknowledged as deleted")
         );
     }
 
@@ -335,9 +344,11 @@ mod tests {
     fn write_with_unknown_outcome_constrains_reads_once_observed() {
         let mut check = with_pending_read();
         check.begin_write((8, 2), "k", false);
-        check.complete((8, 2), OpEnd::Unknown, 0);
-        check.check_read(READ, "k", Some(6)).unwrap();
-        check.check_read(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
+        check.complete_operation((8, 2), OpOutcome::Unknown, 0);
+        check.check_read(READ_OP_ID, "k", Some(6)).unwrap();
+        check
+            .check_read(READ_OP_ID, "k", Some(5))
+            .expect("a concurrent read may have executed earlier");
         check.begin_read((7, 1));
         assert!(check.check_read((7, 1), "k", Some(5)).unwrap_err().contains("found by a read"));
     }
@@ -345,9 +356,11 @@ mod tests {
     #[test]
     fn version_seen_as_deleted_must_not_reappear() {
         let mut check = with_pending_read();
-        delete(&mut check, (8, 2), OpEnd::Unknown, 0);
-        check.check_read(READ, "k", None).unwrap();
-        check.check_read(READ, "k", Some(5)).expect("a concurrent read may have executed earlier");
+        record_delete(&mut check, (8, 2), OpOutcome::Unknown, 0);
+        check.check_read(READ_OP_ID, "k", None).unwrap();
+        check
+            .check_read(READ_OP_ID, "k", Some(5))
+            .expect("a concurrent read may have executed earlier");
         check.begin_read((7, 1));
         check.check_read((7, 1), "k", None).expect("the key is still deleted");
         check.check_read((7, 1), "k", Some(6)).expect("a later write");
@@ -358,10 +371,10 @@ mod tests {
     #[test]
     fn missing_key_rules_out_only_versions_known_when_the_read_began() {
         let mut check = with_pending_read();
-        write(&mut check, (8, 2), 7);
-        delete(&mut check, (8, 3), OpEnd::Unknown, 0);
+        record_acked_write(&mut check, (8, 2), 7);
+        record_delete(&mut check, (8, 3), OpOutcome::Unknown, 0);
         check
-            .check_read(READ, "k", None)
+            .check_read(READ_OP_ID, "k", None)
             .expect("the delete may have happened between versions 5 and 7");
         check.begin_read((7, 1));
         check.check_read((7, 1), "k", Some(7)).unwrap();
@@ -370,8 +383,8 @@ mod tests {
     #[test]
     fn pending_reads_are_dropped_when_load_ends() {
         let mut check = with_pending_read();
-        check.end_load();
-        check.check_read(READ, "k", Some(1)).unwrap();
-        assert!(check.began.is_empty());
+        check.forget_reads_in_flight();
+        check.check_read(READ_OP_ID, "k", Some(1)).unwrap();
+        assert!(check.reads_by_start_time.is_empty());
     }
 }

@@ -8,20 +8,20 @@
 //! Not measured: amplification relative to the clients' data (no event carries the size of a
 //! value), and what the device itself writes.
 
-use seed::check::{Check, Fact, Finding, Measure, Unit, View};
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{metric_group, without_argument};
+use crate::common::entry::{make_without_argument, metric_group};
 
-pub const WORD: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = metric_group(
     "measures bytes written per storage layer, as the maximum over all nodes: wal_written_bytes \
      (log files), snapshot_written_bytes (snapshots), disk_write_factor (both, divided by the \
      log bytes)",
-    without_argument::<Layers>,
+    make_without_argument::<StorageLayerMetrics>,
 );
 
 #[derive(Default)]
-struct Layers;
+struct StorageLayerMetrics;
 
 /// The bytes that one node has written.
 #[derive(Clone, Copy)]
@@ -32,38 +32,38 @@ struct BytesWritten {
 
 impl BytesWritten {
     /// Returns the total bytes written per byte of log, in thousandths.
-    fn factor(self) -> Option<u64> {
+    fn write_amplification(self) -> Option<u64> {
         let all = u128::from(self.wal) + u128::from(self.snapshot);
         let thousandths = (all * 1000).checked_div(u128::from(self.wal))?;
         Some(u64::try_from(thousandths).unwrap_or(u64::MAX))
     }
 }
 
-fn metrics(nodes: &[BytesWritten]) -> Vec<Measure> {
+fn bytes_written_metrics(nodes: &[BytesWritten]) -> Vec<Measure> {
     let max_of = |of: fn(&BytesWritten) -> u64| nodes.iter().map(of).max().unwrap_or(0);
     let metric = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
-        metric("wal_written_bytes", max_of(|w| w.wal), Unit::Bytes),
-        metric("snapshot_written_bytes", max_of(|w| w.snapshot), Unit::Bytes),
+        metric("wal_written_bytes", max_of(|w| w.wal), MetricUnit::Bytes),
+        metric("snapshot_written_bytes", max_of(|w| w.snapshot), MetricUnit::Bytes),
     ];
-    let factor = nodes.iter().filter_map(|w| w.factor()).max();
-    out.extend(factor.map(|value| metric("disk_write_factor", value, Unit::Ratio)));
+    let factor = nodes.iter().filter_map(|w| w.write_amplification()).max();
+    out.extend(factor.map(|value| metric("disk_write_factor", value, MetricUnit::Ratio)));
     out
 }
 
-impl Check for Layers {
+impl Check for StorageLayerMetrics {
     hears!();
 
-    fn observe(&mut self, _: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, _: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         Ok(())
     }
 
-    fn measures(&self, view: &View<'_>) -> Vec<Measure> {
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         let of = |host| BytesWritten {
-            wal: view.written(host, "wal"),
-            snapshot: view.written(host, "snapshot"),
+            wal: view.written_bytes(host, "wal"),
+            snapshot: view.written_bytes(host, "snapshot"),
         };
-        metrics(&(0..view.nodes()).map(of).collect::<Vec<_>>())
+        bytes_written_metrics(&(0..view.node_count()).map(of).collect::<Vec<_>>())
     }
 }
 
@@ -77,13 +77,13 @@ mod tests {
             BytesWritten { wal: 4_000, snapshot: 0 },
             BytesWritten { wal: 2_000, snapshot: 3_000 },
         ];
-        let values: Vec<u64> = metrics(&nodes).iter().map(|m| m.value).collect();
+        let values: Vec<u64> = bytes_written_metrics(&nodes).iter().map(|m| m.value).collect();
         assert_eq!(values, [4_000, 3_000, 2_500]);
-        assert!(metrics(&nodes).iter().all(|m| WORD.about.contains(m.name)));
+        assert!(bytes_written_metrics(&nodes).iter().all(|m| DEFINITION.about.contains(m.name)));
     }
 
     #[test]
     fn node_without_log_has_no_factor() {
-        assert_eq!(metrics(&[BytesWritten { wal: 0, snapshot: 9 }]).len(), 2);
+        assert_eq!(bytes_written_metrics(&[BytesWritten { wal: 0, snapshot: 9 }]).len(), 2);
     }
 }

@@ -2,33 +2,42 @@
 //! tested the loss of unsynced data. The check uses the simulator's disk state, not what a node
 //! detects at its next boot. The final power loss does not count.
 
-use seed::check::Fact;
+use seed::check::ObservedEvent;
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes;
+use crate::common::entry::sometimes_check;
 
-pub const WORD: CheckDefinition =
-    sometimes("a power loss discarded bytes that were not fsynced", |a| {
-        event_counter::<KernelEvent>(a, is_match)
+pub const DEFINITION: CheckDefinition =
+    sometimes_check("a power loss discarded bytes that were not fsynced", |a| {
+        event_counter::<KernelEvent>(a, is_unsynced_data_loss)
     });
 
-fn is_match(fact: &Fact<'_>) -> bool {
+fn is_unsynced_data_loss(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(KernelEvent::PowerLost { lost: 1.., .. }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count;
+    use crate::common::counter::tests::count_matching_events;
 
     #[test]
     fn only_power_loss_that_discards_bytes_counts() {
         let power_loss = |lost| KernelEvent::PowerLost { unsynced: 9, lost, names: 0 };
         let kept = power_loss(0);
         let lost = power_loss(1);
-        assert_eq!(count(is_match, &[(0, &KernelEvent::Crashed { tasks: 3 }), (0, &kept)]), 0);
-        assert_eq!(count(is_match, &[(0, &lost), (0, &kept), (0, &lost)]), 2);
+        assert_eq!(
+            count_matching_events(
+                is_unsynced_data_loss,
+                &[(0, &KernelEvent::Crashed { tasks: 3 }), (0, &kept)]
+            ),
+            0
+        );
+        assert_eq!(
+            count_matching_events(is_unsynced_data_loss, &[(0, &lost), (0, &kept), (0, &lost)]),
+            2
+        );
     }
 }

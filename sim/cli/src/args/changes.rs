@@ -6,13 +6,13 @@ use std::path::PathBuf;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use kernel::branch::Branch;
-use kernel::changes::Changes;
+use kernel::changes::RunOverrides;
 
 use super::values::setting;
 
 /// The flags that modify a run.
 #[derive(Clone, Debug, Default, Args)]
-struct ChangeFlags {
+struct RunChangeFlags {
     /// Override one or more scenario settings. KEY is a key that `show` prints, or its last part if
     /// that is unique.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
@@ -63,7 +63,7 @@ pub struct CheckFlags {
 
 impl CheckFlags {
     /// Returns each `[check]` key with the value of its flag, if given.
-    pub fn settings(&self) -> [(&'static str, Option<String>); 3] {
+    pub fn scenario_settings(&self) -> [(&'static str, Option<String>); 3] {
         [
             ("model", self.model.clone()),
             ("consistency", self.consistency.clone()),
@@ -72,54 +72,56 @@ impl CheckFlags {
     }
 }
 
-/// The [`Changes`] parsed from the flags, with the settings of `--plan` applied.
+/// The [`RunOverrides`] parsed from the flags, with the settings of `--plan` applied.
 #[derive(Clone, Debug, Default)]
-pub struct ChangeArgs(pub Changes);
+pub struct RunChangeArgs(pub RunOverrides);
 
-impl From<ChangeFlags> for ChangeArgs {
-    fn from(flags: ChangeFlags) -> ChangeArgs {
-        let mut changes = Changes::default();
-        changes.sets = flags.sets;
-        changes.plan = flags.plan;
-        changes.faults_only = flags.faults_only;
-        changes.plants = flags.plants;
-        changes.mute = flags.mute;
+impl From<RunChangeFlags> for RunChangeArgs {
+    fn from(flags: RunChangeFlags) -> RunChangeArgs {
+        let mut changes = RunOverrides::default();
+        changes.settings = flags.sets;
+        changes.plan_path = flags.plan;
+        changes.plan_faults_only = flags.faults_only;
+        changes.injected_bugs = flags.plants;
+        changes.muted_checks = flags.mute;
         changes.interleaving = flags.interleaving;
         changes.branch = flags.branch;
-        for (key, value) in flags.checks.settings() {
-            changes.sets.extend(value.map(|value| (format!("check.{key}"), value)));
+        for (key, value) in flags.checks.scenario_settings() {
+            changes.settings.extend(value.map(|value| (format!("check.{key}"), value)));
         }
-        changes.mute.extend(flags.checks.allow_stale_reads.then(|| "linearizable".to_string()));
-        changes.apply_plan();
-        ChangeArgs(changes)
+        changes
+            .muted_checks
+            .extend(flags.checks.allow_stale_reads.then(|| "linearizable".to_string()));
+        changes.merge_plan_settings();
+        RunChangeArgs(changes)
     }
 }
 
-impl Deref for ChangeArgs {
-    type Target = Changes;
+impl Deref for RunChangeArgs {
+    type Target = RunOverrides;
 
-    fn deref(&self) -> &Changes {
+    fn deref(&self) -> &RunOverrides {
         &self.0
     }
 }
 
-impl Args for ChangeArgs {
+impl Args for RunChangeArgs {
     fn augment_args(command: Command) -> Command {
-        ChangeFlags::augment_args(command)
+        RunChangeFlags::augment_args(command)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
-        ChangeFlags::augment_args_for_update(command)
+        RunChangeFlags::augment_args_for_update(command)
     }
 }
 
-impl FromArgMatches for ChangeArgs {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<ChangeArgs, clap::Error> {
-        ChangeFlags::from_arg_matches(matches).map(ChangeArgs::from)
+impl FromArgMatches for RunChangeArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<RunChangeArgs, clap::Error> {
+        RunChangeFlags::from_arg_matches(matches).map(RunChangeArgs::from)
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = ChangeArgs::from_arg_matches(matches)?;
+        *self = RunChangeArgs::from_arg_matches(matches)?;
         Ok(())
     }
 }

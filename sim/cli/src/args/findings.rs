@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use kernel::sweep::{Policy, Tolerance};
-use report::sweep::{Files, Findings};
+use kernel::sweep::{FailurePolicy, InconclusiveTolerance};
+use report::sweep::{CiFiles, CiReporter};
 
 /// Flags that write CI reports and track known failures.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -35,23 +35,27 @@ pub struct FindingsArgs {
 
 impl FindingsArgs {
     /// Returns the files to read and write.
-    pub fn files(&self) -> Files {
-        Files {
+    pub fn findings_files(&self) -> CiFiles {
+        CiFiles {
             junit: self.junit.clone(),
             markdown: self.markdown.clone(),
             failed_seeds: self.failed_seeds.clone(),
-            known: self.known.clone(),
-            remember: self.remember,
+            known_failures: self.known.clone(),
+            updates_known_failures: self.remember,
         }
     }
 
     /// Returns the policy that decides which seeds fail the sweep, using the known failures in
     /// `findings`.
-    pub fn policy(&self, findings: &Findings, tolerance: Tolerance) -> Policy {
-        let mut policy = Policy::default();
-        policy.tolerance = tolerance;
-        policy.known = findings.known().clone();
-        policy.new_only = self.new_only;
+    pub fn sweep_failure_policy(
+        &self,
+        findings: &CiReporter,
+        tolerance: InconclusiveTolerance,
+    ) -> FailurePolicy {
+        let mut policy = FailurePolicy::default();
+        policy.no_verdict_tolerance = tolerance;
+        policy.known_failures = findings.known_failures().clone();
+        policy.new_failures_only = self.new_only;
         policy
     }
 }

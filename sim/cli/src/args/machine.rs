@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use host::unit::{Size, parse_size};
-use tune::machine::{Load, MachineSpec, VALUE_MAX, parse_time_within};
+use tune::machine::{ClusterLoad, MachineSpec, VALUE_BYTES_MAX, parse_duration_in_range};
 
 /// Flags that describe the hardware to simulate.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -23,40 +23,40 @@ impl MachineArgs {
     /// Converts the flags to a [`MachineSpec`].
     pub fn spec(&self) -> MachineSpec {
         let MachineArgs { profile, rtt, fsync } = self.clone();
-        MachineSpec { profile, rtt, fsync }
+        MachineSpec { profile, rtt, fsync_latency: fsync }
     }
 }
 
 /// Flags that set the cluster size and the write workload.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub struct LoadArgs {
+pub struct WorkloadArgs {
     /// The number of cluster members, 3 to 9.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(3..=9))]
     pub members: u64,
     /// The size of each written value, up to 16MB.
-    #[arg(long, value_name = "SIZE", default_value = "1KB", value_parser = value)]
+    #[arg(long, value_name = "SIZE", default_value = "1KB", value_parser = parse_value_size)]
     pub value: Size,
     /// The total write rate of all clients, 1/s to 100000/s.
-    #[arg(long, value_name = "N/s", default_value = "100/s", value_parser = rate)]
+    #[arg(long, value_name = "N/s", default_value = "100/s", value_parser = parse_rate_arg)]
     pub rate: u64,
 }
 
-impl From<LoadArgs> for Load {
-    fn from(LoadArgs { members, value, rate }: LoadArgs) -> Load {
-        Load { members, value, rate }
+impl From<WorkloadArgs> for ClusterLoad {
+    fn from(WorkloadArgs { members, value, rate }: WorkloadArgs) -> ClusterLoad {
+        ClusterLoad { member_count: members, value_size: value, writes_per_sec: rate }
     }
 }
 
 /// Parses the size of a written value, from 1 byte to 16 MB.
-pub fn value(text: &str) -> Result<Size, String> {
-    let fits = |size: &Size| (1..=VALUE_MAX).contains(&size.0);
+pub fn parse_value_size(text: &str) -> Result<Size, String> {
+    let fits = |size: &Size| (1..=VALUE_BYTES_MAX).contains(&size.0);
     Some(parse_size(text)?)
         .filter(fits)
         .ok_or_else(|| "the size must be between 1B and 16MB".to_string())
 }
 
 /// Parses a rate such as `500/s`.
-pub fn rate(text: &str) -> Result<u64, String> {
+pub fn parse_rate_arg(text: &str) -> Result<u64, String> {
     let number =
         text.trim().strip_suffix("/s").and_then(|n| n.trim().replace('_', "").parse().ok());
     let allowed = number.filter(|n| (1..=100_000).contains(n));
@@ -64,6 +64,8 @@ pub fn rate(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a duration between `LEAST` and `MOST` milliseconds, inclusive.
-pub fn time_within<const LEAST: u64, const MOST: u64>(text: &str) -> Result<Duration, String> {
-    parse_time_within(text, LEAST, MOST)
+pub fn parse_bounded_duration<const LEAST: u64, const MOST: u64>(
+    text: &str,
+) -> Result<Duration, String> {
+    parse_duration_in_range(text, LEAST, MOST)
 }

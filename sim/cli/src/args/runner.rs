@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use clap::Args;
 use host::unit::{Ratio, Size};
-use kernel::parallel::jobs;
-use kernel::seeds::{Shard, shard};
-use kernel::sweep::{Directory, Isolation, Resume, SweepConfig, Tolerance};
+use kernel::parallel::jobs_or_cpu_count;
+use kernel::seeds::{Shard, parse_shard};
+use kernel::sweep::{InconclusiveTolerance, Isolation, ResultsDirectory, ResumeMode, SweepConfig};
 
-use super::values::{fraction, size};
+use super::values::{parse_memory_limit, parse_seed_fraction};
 
 /// Flags for sharding, worker processes, resource limits and result storage.
 #[derive(Clone, Debug, Args)]
-pub struct Runner {
+pub struct SweepRunnerArgs {
     /// Run shard I of N: every Nth seed, starting with the Ith. Combine the shards with `merge`.
-    #[arg(long, value_name = "I/N", value_parser = shard)]
+    #[arg(long, value_name = "I/N", value_parser = parse_shard)]
     pub shard: Option<Shard>,
     /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -28,7 +28,7 @@ pub struct Runner {
     #[arg(long)]
     pub resume: bool,
     /// The memory limit per worker process; a seed that exceeds it fails.
-    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, default_value = "4GiB")]
     pub memory: Size,
     #[command(flatten)]
     pub tolerance: ToleranceArgs,
@@ -40,17 +40,17 @@ pub struct Runner {
     pub report: Option<PathBuf>,
 }
 
-impl Runner {
+impl SweepRunnerArgs {
     /// Returns the config for a sweep of `scenario` in worker processes.
-    pub fn config(&self, scenario: &str) -> SweepConfig {
+    pub fn sweep_config(&self, scenario: &str) -> SweepConfig {
         let mut config = SweepConfig::new(scenario);
         config.shard = self.shard.unwrap_or_default();
-        config.workers.jobs = jobs(self.jobs);
+        config.workers.jobs = jobs_or_cpu_count(self.jobs);
         config.workers.isolation = Isolation::Processes;
-        config.workers.memory = self.memory;
+        config.workers.memory_limit = self.memory;
         config.workers.seed_timeout = self.patience;
-        config.directory = self.out.clone().map_or(Directory::Default, Directory::At);
-        config.resume = if self.resume { Resume::Required } else { Resume::Auto };
+        config.directory = self.out.clone().map_or(ResultsDirectory::Default, ResultsDirectory::At);
+        config.resume = if self.resume { ResumeMode::Required } else { ResumeMode::Auto };
         config
     }
 }
@@ -60,17 +60,17 @@ impl Runner {
 pub struct ToleranceArgs {
     /// The fraction of seeds (`1%` or `0.01`) that may have the verdict `unknown` without failing
     /// the sweep.
-    #[arg(long, value_name = "FRACTION", value_parser = fraction, default_value = "1%")]
+    #[arg(long, value_name = "FRACTION", value_parser = parse_seed_fraction, default_value = "1%")]
     pub unknown_max: Ratio,
     /// The fraction of seeds that may be `vacuous` (test nothing) without failing the sweep,
     /// rounded up to a whole seed.
-    #[arg(long, value_name = "FRACTION", value_parser = fraction, default_value = "10%")]
+    #[arg(long, value_name = "FRACTION", value_parser = parse_seed_fraction, default_value = "10%")]
     pub vacuous_max: Ratio,
 }
 
-impl From<ToleranceArgs> for Tolerance {
-    fn from(args: ToleranceArgs) -> Tolerance {
-        let mut tolerance = Tolerance::default();
+impl From<ToleranceArgs> for InconclusiveTolerance {
+    fn from(args: ToleranceArgs) -> InconclusiveTolerance {
+        let mut tolerance = InconclusiveTolerance::default();
         tolerance.unknown_max = args.unknown_max;
         tolerance.vacuous_max = args.vacuous_max;
         tolerance

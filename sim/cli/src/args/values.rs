@@ -3,10 +3,10 @@
 
 use host::unit::{Ratio, Size};
 pub use kernel::changes::parse_setting as setting;
-pub use kernel::seeds::{seed, seeds};
+pub use kernel::seeds::{parse_seed, parse_seed_range};
 
 /// Parses a memory limit of at least 64 MiB. A worker cannot start with less.
-pub fn size(text: &str) -> Result<Size, String> {
+pub fn parse_memory_limit(text: &str) -> Result<Size, String> {
     match host::unit::parse_size(text)? {
         Size(bytes) if bytes < 64 << 20 => {
             Err(format!("`{text}` is too small; the minimum is 64MiB"))
@@ -16,7 +16,7 @@ pub fn size(text: &str) -> Result<Size, String> {
 }
 
 /// Parses a fraction of the seeds, such as `10%` or `0.1`.
-pub fn fraction(text: &str) -> Result<Ratio, String> {
+pub fn parse_seed_fraction(text: &str) -> Result<Ratio, String> {
     host::unit::parse_ratio(text)
 }
 
@@ -28,28 +28,28 @@ mod tests {
 
     #[test]
     fn seeds_are_half_open_and_never_empty() {
-        assert_eq!(seeds("0..200"), Ok(0..200));
-        assert_eq!(seeds("0x10..0x20"), Ok(16..32));
-        assert_eq!(seeds("1_000..2_000"), Ok(1000..2000));
-        assert!(seeds("5..5").unwrap_err().contains("is empty"));
-        assert!(seeds("9..5").unwrap_err().contains("is empty"));
-        assert!(seeds("0..=5").unwrap_err().contains("half-open"));
-        assert!(seeds("7").unwrap_err().contains("0..200"));
-        assert!(seeds("0..-1").is_err());
-        assert!(seed("18446744073709551616").is_err());
+        assert_eq!(parse_seed_range("0..200"), Ok(0..200));
+        assert_eq!(parse_seed_range("0x10..0x20"), Ok(16..32));
+        assert_eq!(parse_seed_range("1_000..2_000"), Ok(1000..2000));
+        assert!(parse_seed_range("5..5").unwrap_err().contains("is empty"));
+        assert!(parse_seed_range("9..5").unwrap_err().contains("is empty"));
+        assert!(parse_seed_range("0..=5").unwrap_err().contains("half-open"));
+        assert!(parse_seed_range("7").unwrap_err().contains("0..200"));
+        assert!(parse_seed_range("0..-1").is_err());
+        assert!(parse_seed("18446744073709551616").is_err());
     }
 
     proptest! {
         #[test]
         fn parsers_never_panic(text in ".{0,30}") {
-            let _ = seeds(&text);
+            let _ = parse_seed_range(&text);
             let _ = setting(&text);
         }
 
         #[test]
         fn formatted_range_round_trips(a in 0..u64::MAX, n in 1u64..1_000_000) {
             let range = a..a.saturating_add(n);
-            prop_assert_eq!(seeds(&format!("{}..{}", range.start, range.end)), Ok(range));
+            prop_assert_eq!(parse_seed_range(&format!("{}..{}", range.start, range.end)), Ok(range));
         }
     }
 }

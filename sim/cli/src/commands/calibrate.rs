@@ -10,14 +10,14 @@ use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::terminal::{err, out};
-use reproduce::calibration::{self, Config};
+use report::terminal::{print_stderr, print_stdout};
+use reproduce::calibration::{self, CalibrationConfig};
 
-use crate::args::Format;
+use crate::args::OutputFormat;
 
 /// The arguments of `calibrate`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct CalibrateArgs {
     /// Also write the costs to a file that profiles can include; its name must match
     /// measured_*.toml.
     #[arg(long, value_name = "FILE")]
@@ -27,15 +27,15 @@ pub struct Args {
     #[arg(value_parser = clap::value_parser!(u64).range(3..=10_001))]
     pub rounds: u64,
     /// The date to record, as YYYY-MM-DD [default: from SOURCE_DATE_EPOCH, or today].
-    #[arg(long, value_name = "DATE", value_parser = date)]
+    #[arg(long, value_name = "DATE", value_parser = parse_date)]
     pub date: Option<String>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Measures and prints the costs.
-pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Error> {
+pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Error> {
     if cfg!(debug_assertions) {
         let text =
             "`calibrate` needs a release build; this debug build would measure unoptimised code";
@@ -45,20 +45,26 @@ pub fn calibrate(session: &Session, args: &Args) -> Result<i32, Error> {
         calibration::check_profile_name(path)?;
     }
     let date = args.date.clone().map_or_else(today, Ok).map_err(Error::usage)?;
-    let costs = calibration::run(session.registry, Config { rounds: args.rounds, date })?;
-    out(&match args.format {
-        Format::Json => kernel::json::line(&costs),
-        Format::Human => calibration::text(&costs),
+    let costs = calibration::run_calibration(
+        session.registry,
+        CalibrationConfig { rounds: args.rounds, date },
+    )?;
+    print_stdout(&match args.format {
+        OutputFormat::Json => kernel::json::to_json_line(&costs),
+        OutputFormat::Human => calibration::render_text(&costs),
     });
     if let Some(path) = &args.out {
-        write_atomically(path, &calibration::profile(&costs, session.registry.program()))?;
-        err(&format!("costs written to {}\n", path.display()));
+        write_atomically(
+            path,
+            &calibration::render_profile_toml(&costs, session.registry.program()),
+        )?;
+        print_stderr(&format!("costs written to {}\n", path.display()));
     }
     Ok(exit::OK)
 }
 
 /// Parses a date as YYYY-MM-DD.
-fn date(text: &str) -> Result<String, String> {
+fn parse_date(text: &str) -> Result<String, String> {
     let shape =
         |(i, c): (usize, char)| if i == 4 || i == 7 { c == '-' } else { c.is_ascii_digit() };
     let part = |range| text.get(range).and_then(|t: &str| t.parse::<u32>().ok()).unwrap_or(0);
@@ -77,11 +83,11 @@ mod tests {
 
     #[test]
     fn malformed_dates_are_rejected() {
-        assert_eq!(date("2026-11-20").as_deref(), Ok("2026-11-20"));
+        assert_eq!(parse_date("2026-11-20").as_deref(), Ok("2026-11-20"));
         for wrong in
             ["2026-13-01", "2026-1-1", "20261120", "2026-11-00", "2026-11-200", "ä026-11-2"]
         {
-            assert!(date(wrong).is_err(), "{wrong}");
+            assert!(parse_date(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -4,28 +4,28 @@
 
 use kernel::error::Error;
 use kernel::outcome::exit;
-use report::terminal::out;
+use report::terminal::print_stdout;
 
-use crate::args::Format;
+use crate::args::OutputFormat;
 
 /// The arguments of `check-program`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct CheckProgramArgs {
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
     /// The program's name or path; for a script, its interpreter is checked.
     #[arg(value_name = "PROGRAM")]
     pub program: String,
 }
 
 /// Inspects a program. The exit code is 5 if it may make an unsupported syscall.
-pub fn check_program(args: &Args) -> Result<i32, Error> {
+pub fn cmd_check_program(args: &CheckProgramArgs) -> Result<i32, Error> {
     let path = programs::find(&args.program).map_err(Error::usage)?;
-    let findings = programs::inspect(&path).map_err(Error::data)?;
-    out(&match args.format {
-        Format::Json => report::check_program::json(&path, &findings),
-        Format::Human => report::check_program::text(&path, &findings),
+    let findings = programs::inspect(&path).map_err(Error::invalid_data)?;
+    print_stdout(&match args.format {
+        OutputFormat::Json => report::check_program::render_json(&path, &findings),
+        OutputFormat::Human => report::check_program::render_text(&path, &findings),
     });
     Ok(if findings.gaps.is_empty() { exit::OK } else { exit::NOT_SHOWN })
 }

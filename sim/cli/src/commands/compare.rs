@@ -7,14 +7,14 @@ use kernel::error::Error;
 use kernel::files::check_writable;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
-use report::terminal::{Paint, err, out};
-use tune::compare::{CompareConfig, Comparison, Links};
-use tune::probe::remove_scratch_on;
-use tune::systems::{self, System};
+use report::interrupt::InterruptHandler;
+use report::terminal::{ColourMode, print_stderr, print_stdout};
+use tune::compare::{CompareConfig, LinkMode, RealVsSimComparison};
+use tune::probe::remove_scratch_on_signal;
+use tune::systems::{self, TunableSystem};
 
-use crate::args::machine::{LoadArgs, time_within};
-use crate::args::{Format, setting};
+use crate::args::machine::{WorkloadArgs, parse_bounded_duration};
+use crate::args::{OutputFormat, setting};
 
 /// The arguments of `compare`.
 #[derive(Debug, clap::Args)]
@@ -22,7 +22,7 @@ use crate::args::{Format, setting};
     after_help = "Takes about eight minutes and needs an otherwise idle machine. Exits with 5 if a \
          simulated metric differs from the real one by more than its tolerance."
 )]
-pub struct Args {
+pub struct CompareArgs {
     /// A scratch directory for the members' logs, cleaned up afterwards [default: under target/ or
     /// ~/.local/state].
     pub dir: Option<PathBuf>,
@@ -30,11 +30,11 @@ pub struct Args {
     #[arg(long, value_name = "NAME|PATH")]
     pub profile: Option<String>,
     #[command(flatten)]
-    pub load: LoadArgs,
+    pub load: WorkloadArgs,
     /// Configure the store like this system, as `tune` does: store, etcd, consul, nomad, kraft,
     /// tikv.
-    #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::named)]
-    pub system: &'static System,
+    #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::system_by_name)]
+    pub system: &'static TunableSystem,
     /// The members' settings, as `heartbeat=100ms,election=1s` or with the system's own keys
     /// [default: the system's defaults].
     #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
@@ -45,7 +45,7 @@ pub struct Args {
     #[arg(value_parser = clap::value_parser!(u64).range(2..=100))]
     pub runs: u64,
     /// How long each run writes before the first leader is killed, 1s to 10min.
-    #[arg(long, value_name = "TIME", default_value = "8s", value_parser = time_within::<1_000, 600_000>)]
+    #[arg(long, value_name = "TIME", default_value = "8s", value_parser = parse_bounded_duration::<1_000, 600_000>)]
     pub steady: Duration,
     /// The number of leaders to kill in each run, 1 to 100; with only a few, split votes dominate
     /// the results.
@@ -53,26 +53,26 @@ pub struct Args {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     pub kills: u32,
     /// Also compare with this much latency added to each fsync, up to 100ms; 0ms skips this step.
-    #[arg(long, value_name = "TIME", default_value = "8ms", value_parser = time_within::<0, 100>)]
+    #[arg(long, value_name = "TIME", default_value = "8ms", value_parser = parse_bounded_duration::<0, 100>)]
     pub slower_syncs: Duration,
     /// Also compare with this much one-way latency added to each link, up to 90ms; 0ms skips this
     /// step.
-    #[arg(long, value_name = "TIME", default_value = "20ms", value_parser = time_within::<0, 90>)]
+    #[arg(long, value_name = "TIME", default_value = "20ms", value_parser = parse_bounded_duration::<0, 90>)]
     pub slower_links: Duration,
     /// How the real members are connected [default: namespaces, if available].
     #[arg(long, value_enum)]
-    pub links: Option<LinksArg>,
+    pub links: Option<NetworkLinksArg>,
     /// Write the tables as a self-contained HTML report.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// The network between the real members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum LinksArg {
+pub enum NetworkLinksArg {
     /// One network namespace per member, joined by a bridge.
     Namespaces,
     /// Ports on 127.0.0.1.
@@ -80,42 +80,42 @@ pub enum LinksArg {
 }
 
 /// Runs the real and the simulated cluster, and prints their metrics side by side.
-pub fn compare(session: &Session, args: &Args) -> Result<i32, Error> {
+pub fn cmd_compare(session: &Session, args: &CompareArgs) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = CompareConfig {
-        dir: args.dir.clone(),
+        log_dir: args.dir.clone(),
         profile: args.profile.clone(),
         load: args.load.into(),
         system: args.system,
-        now: args.now.clone(),
-        runs: args.runs,
-        steady: args.steady,
-        kills: args.kills,
-        slower_syncs: args.slower_syncs,
-        slower_links: args.slower_links,
-        links: args.links.map(|links| match links {
-            LinksArg::Namespaces => Links::Namespaces,
-            LinksArg::Loopback => Links::Loopback,
+        current_settings: args.now.clone(),
+        runs_per_configuration: args.runs,
+        steady_duration: args.steady,
+        leader_kills_per_run: args.kills,
+        added_fsync_delay: args.slower_syncs,
+        added_link_delay: args.slower_links,
+        link_mode: args.links.map(|links| match links {
+            NetworkLinksArg::Namespaces => LinkMode::Namespaces,
+            NetworkLinksArg::Loopback => LinkMode::Loopback,
         }),
     };
-    let comparison = Comparison::new(session, config)?;
-    let interrupt = Interrupt::listen()?;
-    remove_scratch_on(&interrupt, comparison.directory());
+    let comparison = RealVsSimComparison::new(session, config)?;
+    let interrupt = InterruptHandler::install()?;
+    remove_scratch_on_signal(&interrupt, comparison.log_dir());
     let result = comparison.run(&|| interrupt.is_stopped())?;
-    let interrupted = interrupt.claim_if_stopped();
+    let interrupted = interrupt.claim_output_if_stopped();
     if interrupted {
         if result.is_empty() {
-            err("interrupted before the first table was complete\n");
+            print_stderr("interrupted before the first table was complete\n");
             return Ok(exit::INTERRUPTED);
         }
-        err("interrupted; showing the completed tables\n");
+        print_stderr("interrupted; showing the completed tables\n");
     }
     if let Some(path) = &args.report {
-        result.layout().write(path)?;
+        result.report_layout().write_html(path)?;
     }
-    out(&match args.format {
-        Format::Human => result.layout().text(Paint::stdout()),
-        Format::Json => result.json(),
+    print_stdout(&match args.format {
+        OutputFormat::Human => result.report_layout().render_text(ColourMode::for_stdout()),
+        OutputFormat::Json => result.to_json(),
     });
     Ok(if interrupted { exit::INTERRUPTED } else { result.exit_code() })
 }

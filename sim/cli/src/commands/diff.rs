@@ -4,15 +4,15 @@
 use std::path::Path;
 
 use clap::Parser;
-use host::text::quoted;
-use kernel::diff::Side;
+use host::text::shell_quote;
+use kernel::diff::DiffSide;
 use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::session::Session;
 use kernel::trace_file;
-use report::terminal::out;
+use report::terminal::print_stdout;
 
-use crate::args::{ChangeArgs, Format, seed};
+use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
 
 /// The arguments of `diff`.
 #[derive(Debug, clap::Args)]
@@ -22,7 +22,7 @@ A and B are each SCENARIO@SEED or a trace file from `run --keep-trace`. --set, -
 identical, and with 4 if they diverge.
 
   cargo wavetank diff swarm@7 swarm@7 --interleaving 1")]
-pub struct Args {
+pub struct DiffArgs {
     /// The two runs, each followed by its own options: A [OPTIONS] B [OPTIONS].
     #[arg(required = true, num_args = 2.., trailing_var_arg = true, allow_hyphen_values = true)]
     pub words: Vec<String>,
@@ -31,30 +31,34 @@ pub struct Args {
 /// The arguments of one of the two runs.
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true)]
-struct RunArgs {
+struct DiffSideArgs {
     what: String,
     #[command(flatten)]
-    changes: ChangeArgs,
+    changes: RunChangeArgs,
     #[arg(long, value_enum, default_value = "human")]
-    format: Format,
+    format: OutputFormat,
 }
 
 /// Compares two runs and prints where they diverge.
-pub fn diff(session: &Session, args: &Args) -> Result<i32, Error> {
-    let [a, b] = split(&args.words)?;
-    let result = kernel::diff::diff(session, side(session, &a)?, side(session, &b)?)?;
-    let label = |run_args: &RunArgs| {
-        format!("{}{}", quoted(&run_args.what), run_args.changes.shell_arguments())
+pub fn cmd_diff(session: &Session, args: &DiffArgs) -> Result<i32, Error> {
+    let [a, b] = parse_both_sides(&args.words)?;
+    let result = kernel::diff::diff_runs(
+        session,
+        load_diff_side(session, &a)?,
+        load_diff_side(session, &b)?,
+    )?;
+    let label = |run_args: &DiffSideArgs| {
+        format!("{}{}", shell_quote(&run_args.what), run_args.changes.to_shell_arguments())
     };
-    let is_json = a.format == Format::Json || b.format == Format::Json;
-    let render = if is_json { report::diff::json } else { report::diff::text };
-    out(&render([&label(&a), &label(&b)], &result));
+    let is_json = a.format == OutputFormat::Json || b.format == OutputFormat::Json;
+    let render = if is_json { report::diff::render_json } else { report::diff::render_text };
+    print_stdout(&render([&label(&a), &label(&b)], &result));
     Ok(result.exit_code())
 }
 
 /// Splits the arguments into those of run A and those of run B. An option belongs to the run before
 /// it.
-fn split(words: &[String]) -> Result<[RunArgs; 2], Error> {
+fn parse_both_sides(words: &[String]) -> Result<[DiffSideArgs; 2], Error> {
     let mut sides: Vec<Vec<&String>> = Vec::new();
     let mut rest = words.iter();
     let mut in_set = false;
@@ -88,50 +92,55 @@ fn split(words: &[String]) -> Result<[RunArgs; 2], Error> {
         ))
     })?;
     let [a, b] = sides.map(|words| {
-        RunArgs::try_parse_from(words).map_err(|e| {
+        DiffSideArgs::try_parse_from(words).map_err(|e| {
             Error::usage(e.to_string().trim_end().trim_start_matches("error: ").to_string())
         })
     });
     Ok([a?, b?])
 }
 
-fn side(session: &Session, run_args: &RunArgs) -> Result<Side, Error> {
+fn load_diff_side(session: &Session, run_args: &DiffSideArgs) -> Result<DiffSide, Error> {
     let Some((name, number)) = run_args.what.rsplit_once('@') else {
         let path = Path::new(&run_args.what);
         if !path.exists() {
             let text = format!("`{}` is neither SCENARIO@SEED nor a trace file", run_args.what);
             return Err(Error::usage(text));
         }
-        return Ok(Side::Recorded(trace_file::read(path)?));
+        return Ok(DiffSide::Recorded(trace_file::read_trace_file(path)?));
     };
-    let seed = seed(number).map_err(Error::usage)?;
-    let scenario = session.scenario(name, &run_args.changes.sets)?;
-    let options = session.options(&scenario, Some(seed), &run_args.changes, Trace::Off)?;
-    Ok(Side::Seed(scenario, Box::new(options)))
+    let seed = parse_seed(number).map_err(Error::usage)?;
+    let scenario = session.load_scenario(name, &run_args.changes.settings)?;
+    let options = session.run_options(&scenario, Some(seed), &run_args.changes, Trace::Off)?;
+    Ok(DiffSide::Seed(scenario, Box::new(options)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Vec<String> {
+    fn split_argv(text: &str) -> Vec<String> {
         text.split(' ').map(str::to_string).collect()
     }
 
     #[test]
     fn options_apply_to_the_preceding_run() {
-        let [a, b] = split(&words("swarm@7 --plant x --set k=v swarm@8 --interleaving=2")).unwrap();
+        let [a, b] =
+            parse_both_sides(&split_argv("swarm@7 --plant x --set k=v swarm@8 --interleaving=2"))
+                .unwrap();
         assert_eq!(
-            (a.changes.plants.clone(), a.changes.sets.len(), a.changes.interleaving),
-            (words("x"), 1, 0)
+            (a.changes.injected_bugs.clone(), a.changes.settings.len(), a.changes.interleaving),
+            (split_argv("x"), 1, 0)
         );
         assert_eq!((b.what.as_str(), b.changes.interleaving), ("swarm@8", 2));
-        let [a, b] = split(&words("a@1 --set k=v l=w b@1 --set k=v")).unwrap();
-        assert_eq!((a.changes.sets.len(), b.changes.sets.len()), (2, 1));
-        assert!(split(&words("--interleaving 1 a@1 b@2")).is_err());
-        assert!(split(&words("a@1")).unwrap_err().text.contains("two runs"));
+        let [a, b] = parse_both_sides(&split_argv("a@1 --set k=v l=w b@1 --set k=v")).unwrap();
+        assert_eq!((a.changes.settings.len(), b.changes.settings.len()), (2, 1));
+        assert!(parse_both_sides(&split_argv("--interleaving 1 a@1 b@2")).is_err());
+        assert!(parse_both_sides(&split_argv("a@1")).unwrap_err().message.contains("two runs"));
         assert!(
-            split(&words("a@1 b@2 --interleavin 1")).unwrap_err().text.contains("--interleaving")
+            parse_both_sides(&split_argv("a@1 b@2 --interleavin 1"))
+                .unwrap_err()
+                .message
+                .contains("--interleaving")
         );
     }
 }

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::session::Session;
-use report::terminal::{Paint, out};
-use reproduce::incidents::{self, Query};
+use report::terminal::{ColourMode, print_stdout};
+use reproduce::incidents::{self, IncidentQuery};
 
-use crate::args::{Format, seed};
+use crate::args::{OutputFormat, parse_seed};
 
 /// The arguments of `incidents`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct IncidentsArgs {
     /// The name of an incident to show in detail, or keywords to search symptoms and systems for.
     pub words: Vec<String>,
     /// Run each incident with and without its fix, and list the measured values.
@@ -23,31 +23,31 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub like: Option<PathBuf>,
     /// The seed for all runs.
-    #[arg(long, value_parser = seed, default_value_t = 0)]
+    #[arg(long, value_parser = parse_seed, default_value_t = 0)]
     pub seed: u64,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Prints the incidents that match the arguments.
-pub fn incidents(session: &Session, args: &Args) -> Result<i32, Error> {
-    let query = Query {
-        words: args.words.clone(),
-        like: args.like.clone(),
-        run: args.run,
+pub fn cmd_incidents(session: &Session, args: &IncidentsArgs) -> Result<i32, Error> {
+    let query = IncidentQuery {
+        keywords: args.words.clone(),
+        user_metrics_file: args.like.clone(),
+        should_run: args.run,
         seed: args.seed,
-        trace: if args.format == Format::Json { Trace::Off } else { Trace::Short },
+        trace_level: if args.format == OutputFormat::Json { Trace::Off } else { Trace::Short },
     };
-    let matches = incidents::find(session, &query)?;
+    let matches = incidents::find_incidents(session, &query)?;
     match args.format {
-        Format::Json => {
-            out(&incidents::json(&matches));
+        OutputFormat::Json => {
+            print_stdout(&incidents::render_json(&matches));
             // The JSON line already contains the error, so only its exit code is needed.
-            matches.into_exit_code().or_else(|error| Ok(error.code))
+            matches.into_exit_code().or_else(|error| Ok(error.exit_code))
         }
-        Format::Human => {
-            out(&incidents::text(session, &matches, Paint::stdout()));
+        OutputFormat::Human => {
+            print_stdout(&incidents::render_text(session, &matches, ColourMode::for_stdout()));
             matches.into_exit_code()
         }
     }

@@ -8,12 +8,12 @@ use ::judge::Datum;
 use ::judge::recorded::{self, Consistency, Model, Options};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use kernel::error::{Error, worst};
-use kernel::histories::{self, Event, Tally};
-use report::histories::HistoryTable;
-use report::terminal::{err, out};
+use kernel::error::{Error, worst_exit_code};
+use kernel::histories::{self, HistoryCheckEvent, HistoryTally};
+use report::histories::HistoryVerdictTable;
+use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::Format;
+use crate::args::OutputFormat;
 
 /// The text after the options in `judge --help`.
 const AFTER_HELP: &str = "\
@@ -87,12 +87,12 @@ If several apply, the lowest is used.";
 /// The arguments of `judge`.
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
-pub struct Judge {
+pub struct JudgeArgs {
     /// History files, or `-` for standard input.
     #[arg(value_name = "FILE", required = true)]
     pub files: Vec<PathBuf>,
     /// The data model [default: inferred from the operations].
-    #[arg(long, value_name = "MODEL", value_parser = one_of(Model::ALL))]
+    #[arg(long, value_name = "MODEL", value_parser = named_value_parser(Model::ALL))]
     pub model: Option<Model>,
     /// The initial value, in EDN: 0, nil, '""'.
     #[arg(long, value_name = "VALUE", value_parser = recorded::value)]
@@ -100,7 +100,7 @@ pub struct Judge {
     pub init: Option<Datum>,
     /// The consistency level to check for transactions, sets, counters or queues; `durable` applies
     /// to every model.
-    #[arg(long, value_name = "LEVEL", value_parser = one_of(Consistency::ALL))]
+    #[arg(long, value_name = "LEVEL", value_parser = named_value_parser(Consistency::ALL))]
     pub consistency: Option<Consistency>,
     /// What a failed cas means: `nothing` (it was not executed) or `mismatch` (it found a different
     /// value).
@@ -126,10 +126,10 @@ pub struct Judge {
     pub budget: u64,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
-fn one_of<T: Copy + Send + Sync>(
+fn named_value_parser<T: Copy + Send + Sync>(
     all: &'static [(&'static str, T)],
 ) -> impl TypedValueParser<Value = T> {
     let lookup = move |word: String| all.iter().find(|one| one.0 == word).map(|one| one.1);
@@ -137,7 +137,7 @@ fn one_of<T: Copy + Send + Sync>(
         .try_map(move |word| lookup(word).ok_or("unknown"))
 }
 
-impl Judge {
+impl JudgeArgs {
     fn options(&self) -> Options {
         let mut options = Options::default();
         options.model = self.model;
@@ -151,38 +151,38 @@ impl Judge {
 }
 
 /// Checks each history file and prints the verdicts.
-pub fn judge(args: &Judge) -> Result<i32, Error> {
+pub fn cmd_judge(args: &JudgeArgs) -> Result<i32, Error> {
     if args.watch && args.files.len() > 1 {
         return Err(Error::usage("--watch takes exactly one file"));
     }
     let options = args.options();
     let idle = args.idle.map_or(Duration::MAX, Duration::from_secs);
-    let mut tally = Tally::default();
-    let mut table = HistoryTable::default();
-    let mut on_event = |event: Event<'_>| match (event, args.format) {
-        (Event::BadLine(message), _) => err(&format!("error: {message}\n")),
-        (_, Format::Json) => out(&report::histories::json(event)),
-        (_, Format::Human) => table.add(event),
+    let mut tally = HistoryTally::default();
+    let mut table = HistoryVerdictTable::default();
+    let mut on_event = |event: HistoryCheckEvent<'_>| match (event, args.format) {
+        (HistoryCheckEvent::BadLine(message), _) => print_stderr(&format!("error: {message}\n")),
+        (_, OutputFormat::Json) => print_stdout(&report::histories::render_json(event)),
+        (_, OutputFormat::Human) => table.add(event),
     };
     let mut codes = Vec::new();
     for file in &args.files {
         let read = if args.watch {
-            histories::follow(file, idle, &options, &mut tally, &mut on_event)
+            histories::follow_history_file(file, idle, &options, &mut tally, &mut on_event)
         } else {
-            histories::check(file, &options, &mut tally, &mut on_event)
+            histories::check_history_file(file, &options, &mut tally, &mut on_event)
         };
         match read {
             Ok(()) => {}
             Err(error) if args.files.len() == 1 => return Err(error),
             Err(error) => {
-                err(&format!("error: {error}\n"));
-                codes.push(error.code);
+                print_stderr(&format!("error: {error}\n"));
+                codes.push(error.exit_code);
             }
         }
     }
     codes.push(tally.exit_code());
-    if args.format == Format::Human {
-        out(&table.render(&tally));
+    if args.format == OutputFormat::Human {
+        print_stdout(&table.render(&tally));
     }
-    Ok(worst(codes))
+    Ok(worst_exit_code(codes))
 }

@@ -4,23 +4,23 @@ use clap::Args;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::terminal::out;
+use report::terminal::print_stdout;
 
-use crate::args::Format;
+use crate::args::OutputFormat;
 
 /// The arguments of `list`.
 #[derive(Debug, Args)]
-pub struct List {
+pub struct ListArgs {
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Prints all names.
-pub fn list(session: &Session, args: &List) -> Result<i32, Error> {
-    out(&match args.format {
-        Format::Json => report::list::json(session),
-        Format::Human => report::list::text(session),
+pub fn cmd_list(session: &Session, args: &ListArgs) -> Result<i32, Error> {
+    print_stdout(&match args.format {
+        OutputFormat::Json => report::list::render_json(session),
+        OutputFormat::Human => report::list::render_text(session),
     });
     Ok(exit::OK)
 }

@@ -11,7 +11,7 @@ use clap_complete::Shell;
 
 /// The commands that generate shell completions and man pages.
 #[derive(Debug, Subcommand)]
-pub enum Man {
+pub enum ManOrCompletionsCommand {
     /// Generate a shell completion script.
     Completions {
         /// The shell to generate completions for.
@@ -24,20 +24,22 @@ pub enum Man {
     },
 }
 
-impl Man {
+impl ManOrCompletionsCommand {
     /// Generates the completions or man pages for `command`, and returns the text for stdout.
-    pub fn text(&self, command: Command) -> io::Result<String> {
+    pub fn generate(&self, command: Command) -> io::Result<String> {
         let argv0 = std::env::args_os().next().unwrap_or_default();
         let name = Path::new(&argv0).file_name().unwrap_or_default().to_string_lossy();
         let name: &'static str = name.into_owned().leak();
         let mut command = command.name(name).bin_name(name);
         let mut text = Vec::new();
         match self {
-            Man::Completions { shell } => {
+            ManOrCompletionsCommand::Completions { shell } => {
                 clap_complete::generate(*shell, &mut command, name, &mut text);
             }
-            Man::Man { dir: None } => clap_mangen::Man::new(command).render(&mut text)?,
-            Man::Man { dir: Some(dir) } => {
+            ManOrCompletionsCommand::Man { dir: None } => {
+                clap_mangen::Man::new(command).render(&mut text)?
+            }
+            ManOrCompletionsCommand::Man { dir: Some(dir) } => {
                 std::fs::create_dir_all(dir)?;
                 clap_mangen::generate_to(command, dir)?;
             }

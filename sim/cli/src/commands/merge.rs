@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use clap::Args;
 use kernel::error::Error;
 use kernel::session::Session;
-use kernel::sweep::Event;
-use report::sweep::{Findings, Summary, SweepPage, summary_json};
-use report::terminal::{err, out};
+use kernel::sweep::SweepEvent;
+use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, summary_json};
+use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{FindingsArgs, Format, ToleranceArgs};
+use crate::args::{FindingsArgs, OutputFormat, ToleranceArgs};
 
 /// The arguments of `merge`.
 #[derive(Debug, Args)]
-pub struct Merge {
+pub struct MergeArgs {
     /// The result directories to merge: shards of one sweep, or sweeps of different seeds.
     #[arg(required = true)]
     pub dirs: Vec<PathBuf>,
@@ -27,30 +27,33 @@ pub struct Merge {
     pub report: Option<PathBuf>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
     #[command(flatten)]
     pub findings: FindingsArgs,
 }
 
 /// Merges the directories and prints their summary.
-pub fn merge(session: &Session, args: &Merge) -> Result<i32, Error> {
-    let page = args.report.as_ref().map(|path| SweepPage::new(path, session.registry, 1));
+pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
+    let page = args.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let page = page.transpose()?;
-    let mut findings = Findings::new(session, &args.findings.files(), false)?;
-    let policy = args.findings.policy(&findings, args.tolerance.into());
-    let result = kernel::sweep::merge(session, &args.dirs, &args.out, &policy, &mut |event| {
-        if let (Event::Seed { json, .. }, Format::Json) = (event, args.format) {
-            out(&format!("{json}\n"));
-        }
-    })?;
+    let mut findings = CiReporter::new(session, &args.findings.findings_files(), false)?;
+    let policy = args.findings.sweep_failure_policy(&findings, args.tolerance.into());
+    let result =
+        kernel::sweep::merge_sweeps(session, &args.dirs, &args.out, &policy, &mut |event| {
+            if let (SweepEvent::Seed { json, .. }, OutputFormat::Json) = (event, args.format) {
+                print_stdout(&format!("{json}\n"));
+            }
+        })?;
     match args.format {
-        Format::Json => {
-            Summary(&result).notes().for_each(|note| err(&format!("{note}\n")));
-            out(&summary_json(&result));
+        OutputFormat::Json => {
+            SweepSummary(&result)
+                .merge_gap_notes()
+                .for_each(|note| print_stderr(&format!("{note}\n")));
+            print_stdout(&summary_json(&result));
         }
-        Format::Human => out(&Summary(&result).render()),
+        OutputFormat::Human => print_stdout(&SweepSummary(&result).render()),
     }
-    findings.add(&result)?;
-    page.map(|mut page| page.add(&result)).transpose()?;
+    findings.add_sweep(&result)?;
+    page.map(|mut page| page.add_scenario(&result)).transpose()?;
     Ok(result.exit_code())
 }

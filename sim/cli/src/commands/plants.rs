@@ -1,17 +1,17 @@
-//! `plants`: prints how many seeds the default sweep needs to catch each injected bug.
+//! `cmd_plants`: prints how many seeds the default sweep needs to catch each injected bug.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use kernel::error::Error;
 use kernel::outcome::exit;
-use kernel::parallel::jobs;
+use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
-use report::terminal::out;
-use reproduce::bug_search::{self, Config, Search, SearchHandle};
+use report::interrupt::InterruptHandler;
+use report::terminal::print_stdout;
+use reproduce::bug_search::{self, BugSearch, BugSearchConfig, BugSearchHandle};
 
-use crate::args::{Format, seeds};
+use crate::args::{OutputFormat, parse_seed_range};
 
 const AFTER_HELP: &str = "\
 A bug that is caught by a fraction r of all seeds takes about 1/r seeds in each of the 20
@@ -20,14 +20,14 @@ ranges. A bug that is never caught uses up all seeds.
 A range without a catch ranks above every range with one. If the median (p50) or p95 falls on
 such a range, it is printed as a lower bound, such as `> 500`, and is null in JSON.";
 
-/// The arguments of `plants`.
+/// The arguments of `cmd_plants`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
-pub struct Args {
+pub struct PlantsArgs {
     /// The injected bugs to search for [default: all except the harmless `neutral_*` ones].
     pub words: Vec<String>,
     /// The seeds, from A up to but excluding B; they are split into 20 ranges.
-    #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "0..10000")]
+    #[arg(long, value_name = "A..B", value_parser = parse_seed_range, default_value = "0..10000")]
     pub seeds: Range<u64>,
     /// The time limit for the whole search [default: none].
     #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration)]
@@ -43,40 +43,40 @@ pub struct Args {
     pub jobs: Option<u16>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Runs the search and prints its result, even after an interrupt or an error.
-pub fn plants(session: &Session, args: &Args) -> Result<i32, Error> {
-    let config = Config {
-        bugs: args.words.clone(),
+pub fn cmd_plants(session: &Session, args: &PlantsArgs) -> Result<i32, Error> {
+    let config = BugSearchConfig {
+        bug_names: args.words.clone(),
         seeds: args.seeds.clone(),
-        budget: args.budget,
-        shrink_budget: args.shrink_budget,
-        guided: args.guided,
-        jobs: jobs(args.jobs),
+        time_limit: args.budget,
+        shrink_time_limit: args.shrink_budget,
+        is_coverage_guided: args.guided,
+        jobs: jobs_or_cpu_count(args.jobs),
     };
-    let search = Search::new(session, config)?;
-    let interrupt = Interrupt::listen()?;
-    let handle = search.handle();
+    let search = BugSearch::new(session, config)?;
+    let interrupt = InterruptHandler::install()?;
+    let handle = search.result_handle();
     let format = args.format;
     interrupt.set_fallback(move || {
-        print(&handle, format);
+        print_search_result(&handle, format);
         std::process::exit(exit::INTERRUPTED);
     });
     let ran = search.run(&|| interrupt.is_stopped());
-    let interrupted = interrupt.claim_if_stopped();
-    let code = print(&search.handle(), format);
+    let interrupted = interrupt.claim_output_if_stopped();
+    let code = print_search_result(&search.result_handle(), format);
     ran?;
     Ok(if interrupted { exit::INTERRUPTED } else { code })
 }
 
 /// Prints the result, unless another thread has already taken it. Returns the exit code.
-fn print(search: &SearchHandle, format: Format) -> i32 {
-    let Some(result) = search.finish() else { return exit::INTERRUPTED };
-    out(&match format {
-        Format::Json => bug_search::json(&result),
-        Format::Human => bug_search::text(&result),
+fn print_search_result(search: &BugSearchHandle, format: OutputFormat) -> i32 {
+    let Some(result) = search.take_result() else { return exit::INTERRUPTED };
+    print_stdout(&match format {
+        OutputFormat::Json => bug_search::render_json(&result),
+        OutputFormat::Human => bug_search::render_text(&result),
     });
     result.exit_code()
 }

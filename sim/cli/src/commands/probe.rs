@@ -8,19 +8,19 @@ use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
-use report::terminal::{Paint, err, out};
-use tune::probe::{Echo, Probe, ProbeConfig, remove_scratch_on};
+use report::interrupt::InterruptHandler;
+use report::terminal::{ColourMode, print_stderr, print_stdout};
+use tune::probe::{EchoServer, HardwareProbe, ProbeConfig, remove_scratch_on_signal};
 
-use crate::args::Format;
-use crate::args::machine::{MachineArgs, rate, time_within, value};
+use crate::args::OutputFormat;
+use crate::args::machine::{MachineArgs, parse_bounded_duration, parse_rate_arg, parse_value_size};
 
 /// The arguments of `probe`.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Values that are neither measured nor given come from --profile [default: ssd_lan]."
 )]
-pub struct Args {
+pub struct ProbeArgs {
     /// A directory on the disk to measure (the one that will hold the log); no files are left
     /// behind.
     #[arg(conflicts_with_all = ["fsync", "fio"])]
@@ -35,16 +35,16 @@ pub struct Args {
     #[arg(default_missing_value = "0.0.0.0")]
     pub listen: Option<String>,
     /// How long to measure, 1s to 1h; tail latencies need several minutes.
-    #[arg(long, value_name = "TIME", default_value = "2min", value_parser = time_within::<1_000, 3_600_000>)]
+    #[arg(long, value_name = "TIME", default_value = "2min", value_parser = parse_bounded_duration::<1_000, 3_600_000>)]
     pub time: Duration,
     /// The maximum amount of data to write to DIR, and to send to each peer.
     #[arg(long, value_name = "SIZE", default_value = "512MB", value_parser = parse_size)]
     pub bytes: Size,
     /// How much data to append before each fsync.
-    #[arg(long, value_name = "SIZE", default_value = "1KB", value_parser = value)]
+    #[arg(long, value_name = "SIZE", default_value = "1KB", value_parser = parse_value_size)]
     pub value: Size,
     /// The target fsync rate, as far as the disk and --bytes allow.
-    #[arg(long, value_name = "N/s", default_value = "200/s", value_parser = rate)]
+    #[arg(long, value_name = "N/s", default_value = "200/s", value_parser = parse_rate_arg)]
     pub rate: u64,
     /// Read the output of `fio --rw=write --fdatasync=1 --output-format=json` instead of measuring
     /// DIR.
@@ -61,20 +61,20 @@ pub struct Args {
     pub out: Option<PathBuf>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Measures the disk and the links, and writes a profile.
-pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
+pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
     if let Some(address) = &args.listen {
-        let echo = Echo::listen(address)?;
-        err(&format!("listening for probes on {}; press Ctrl-C to stop\n", echo.address));
+        let echo = EchoServer::listen(address)?;
+        print_stderr(&format!("listening for probes on {}; press Ctrl-C to stop\n", echo.address));
         echo.wait_until_idle(Duration::from_secs(3_600));
         return Ok(exit::OK);
     }
     let should_measure = args.dir.is_some() || !args.peers.is_empty();
     let machine = args.machine.spec();
-    if !should_measure && args.fio.is_none() && args.ping.is_none() && !machine.is_given() {
+    if !should_measure && args.fio.is_none() && args.ping.is_none() && !machine.has_any_option() {
         return Err(Error::usage(
             "no input for a profile; give a directory or --peer to measure, or use --fio, \
              --ping, --rtt or --fsync",
@@ -86,49 +86,57 @@ pub fn probe(session: &Session, args: &Args) -> Result<i32, Error> {
     args.out.as_deref().map_or(Ok(()), |path| check_writable(path, "toml"))?;
     let config = ProbeConfig {
         machine,
-        fio: args.fio.clone(),
-        ping: args.ping.clone(),
-        dir: args.dir.clone(),
+        fio_output_file: args.fio.clone(),
+        ping_output_file: args.ping.clone(),
+        disk_dir: args.dir.clone(),
         peers: args.peers.clone(),
-        time: args.time,
-        bytes: args.bytes,
-        value: args.value,
-        rate: args.rate,
+        duration: args.time,
+        max_bytes: args.bytes,
+        record_size: args.value,
+        fsyncs_per_sec: args.rate,
     };
-    let mut probe = Probe::new(session, config)?;
-    let interrupted = should_measure && measure(&mut probe, args)?;
-    let profile = probe.profile();
+    let mut probe = HardwareProbe::new(session, config)?;
+    let interrupted = should_measure && run_probe_measurements(&mut probe, args)?;
+    let profile = probe.profile_toml();
     let mut file = args.out.as_deref();
     if let Some(existing) = file.take_if(|path| interrupted && path.exists()) {
-        err(&format!("{} was not overwritten; printing the profile instead\n", existing.display()));
+        print_stderr(&format!(
+            "{} was not overwritten; printing the profile instead\n",
+            existing.display()
+        ));
     }
     if let Some(path) = file {
         let replaced = if path.exists() { ", replacing the existing file" } else { "" };
         write_atomically(path, &profile)?;
-        err(&format!("profile written to {}{replaced}\n", path.display()));
+        print_stderr(&format!("profile written to {}{replaced}\n", path.display()));
     }
     let program = session.registry.program();
     match (args.format, file) {
-        (Format::Json, _) => out(&probe.json()),
-        (Format::Human, Some(_)) => out(&probe.layout(program, file).text(Paint::stdout())),
-        (Format::Human, None) => {
-            out(&profile);
-            err(&format!("\n{}", probe.layout(program, file).text(Paint::Off)));
+        (OutputFormat::Json, _) => print_stdout(&probe.to_json()),
+        (OutputFormat::Human, Some(_)) => {
+            print_stdout(&probe.report_layout(program, file).render_text(ColourMode::for_stdout()))
+        }
+        (OutputFormat::Human, None) => {
+            print_stdout(&profile);
+            print_stderr(&format!(
+                "\n{}",
+                probe.report_layout(program, file).render_text(ColourMode::Off)
+            ));
         }
     }
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
 /// Runs the measurements, and returns whether a signal interrupted them.
-fn measure(probe: &mut Probe, args: &Args) -> Result<bool, Error> {
-    let interrupt = Interrupt::listen()?;
+fn run_probe_measurements(probe: &mut HardwareProbe, args: &ProbeArgs) -> Result<bool, Error> {
+    let interrupt = InterruptHandler::install()?;
     if let Some(dir) = &args.dir {
-        remove_scratch_on(&interrupt, dir);
+        remove_scratch_on_signal(&interrupt, dir);
     }
     probe.measure(&|| interrupt.is_stopped())?;
-    let interrupted = interrupt.claim_if_stopped();
+    let interrupted = interrupt.claim_output_if_stopped();
     if interrupted {
-        err("interrupted; the profile is based on the measurements so far\n");
+        print_stderr("interrupted; the profile is based on the measurements so far\n");
     }
     Ok(interrupted)
 }

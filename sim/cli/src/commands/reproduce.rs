@@ -5,15 +5,15 @@ use std::path::PathBuf;
 
 use kernel::error::Error;
 use kernel::outcome::exit;
-use kernel::parallel::jobs;
+use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
-use report::terminal::{Paint, err, out};
-use reproduce::published::{self, Config};
+use report::interrupt::InterruptHandler;
+use report::terminal::{ColourMode, print_stderr, print_stdout};
+use reproduce::published::{self, ReproductionConfig};
 
-use crate::args::{Format, seeds};
+use crate::args::{OutputFormat, parse_seed_range};
 
-const INTERRUPTED: &str = "\ninterrupted: no results\n";
+const INTERRUPTED_MESSAGE: &str = "\ninterrupted: no results\n";
 
 const AFTER_HELP: &str = "\
 A row's verdict is `inside` if the published value, at its printed precision, overlaps the
@@ -24,7 +24,7 @@ verdict, as in `explain inside`.";
 /// The arguments of `reproduce`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
-pub struct Args {
+pub struct ReproduceArgs {
     /// A report, or a scenario (name or .toml path) whose claims to check [default: all reports].
     pub what: Option<String>,
     /// Also show how sensitive each row is to each fitted constant or CPU cost in the profile.
@@ -40,39 +40,39 @@ pub struct Args {
     #[arg(long, value_name = "FILE", requires = "fit_on")]
     pub out: Option<PathBuf>,
     /// The seeds, from A up to but excluding B [default: 0 to each scenario's claim_seeds].
-    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    #[arg(long, value_name = "A..B", value_parser = parse_seed_range)]
     pub seeds: Option<Range<u64>>,
     /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Runs the scenarios behind the selected rows, and prints each row with its verdict.
-pub fn reproduce(session: &Session, args: &Args) -> Result<i32, Error> {
-    let config = Config {
-        subject: args.what.clone(),
-        sensitivity: args.sensitivity,
-        scaled: args.scaled,
-        fit_on: args.fit_on.clone(),
-        fitted_profile: args.out.clone(),
+pub fn cmd_reproduce(session: &Session, args: &ReproduceArgs) -> Result<i32, Error> {
+    let config = ReproductionConfig {
+        report_or_scenario: args.what.clone(),
+        measures_sensitivity: args.sensitivity,
+        runs_scaled_down: args.scaled,
+        fit_on_scenario: args.fit_on.clone(),
+        fitted_profile_path: args.out.clone(),
         seeds: args.seeds.clone(),
-        jobs: jobs(args.jobs),
+        jobs: jobs_or_cpu_count(args.jobs),
     };
-    let interrupt = Interrupt::listen()?;
-    interrupt.set_fallback_message(INTERRUPTED);
-    let Some(result) = published::run(session, &config, &interrupt)? else {
+    let interrupt = InterruptHandler::install()?;
+    interrupt.set_fallback_message(INTERRUPTED_MESSAGE);
+    let Some(result) = published::run_reproduction(session, &config, &interrupt)? else {
         if interrupt.claim_output() {
-            err(INTERRUPTED);
+            print_stderr(INTERRUPTED_MESSAGE);
         }
         return Ok(exit::INTERRUPTED);
     };
-    err(&published::diagnostics(&result));
-    out(&match args.format {
-        Format::Json => published::json(&result),
-        Format::Human => published::text(&result, Paint::stdout()),
+    print_stderr(&published::render_diagnostics(&result));
+    print_stdout(&match args.format {
+        OutputFormat::Json => published::render_json(&result),
+        OutputFormat::Human => published::render_text(&result, ColourMode::for_stdout()),
     });
     Ok(result.exit_code())
 }

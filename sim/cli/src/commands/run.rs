@@ -9,27 +9,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use clap::{Args, ValueEnum};
-use kernel::cause::CauseConfig;
-use kernel::changes::Changes;
-use kernel::diagnosis::Diagnosis;
+use kernel::cause::CauseSearchConfig;
+use kernel::changes::RunOverrides;
+use kernel::diagnosis::FinalFaultDiagnosis;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
 use kernel::observe::{Observer, RunObservers};
-use kernel::origin::Origin;
-use kernel::outcome::{Examined, Outcome};
-use kernel::replay::{Replay, exact_plan};
-use kernel::run::{Options, examine};
+use kernel::origin::RunOrigin;
+use kernel::outcome::{Outcome, OutcomeWithEvidence};
+use kernel::replay::{ReplayComparison, exact_replay_plan};
+use kernel::run::{Options, run_with_evidence};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
+use report::interrupt::InterruptHandler;
 use report::progress::with_periodic_updates;
-use report::run::files::RunFiles;
+use report::run::files::RunOutputFiles;
 use report::run::text::{MetricFilter, RunReport};
-use report::terminal::{err, out};
+use report::terminal::{print_stderr, print_stdout};
 
 use super::cause;
-use crate::args::{ChangeArgs, Format, seed};
+use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
 
 /// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -44,18 +44,18 @@ pub enum TraceLevel {
 
 /// The arguments of `run`.
 #[derive(Debug, Args)]
-pub struct Run {
+pub struct RunArgs {
     /// A scenario name, or the path of a .toml file.
     pub scenario: String,
     /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
-    #[arg(long, value_parser = seed)]
+    #[arg(long, value_parser = parse_seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub changes: ChangeArgs,
+    pub changes: RunChangeArgs,
     /// The build in which this seed failed, as given in CI reports; prints a warning if the seed
     /// does not fail now.
-    #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = Origin::parse)]
-    pub recorded_by: Option<Origin>,
+    #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = RunOrigin::parse)]
+    pub recorded_by: Option<RunOrigin>,
     /// Save the faults that fired to a plan file, for exact replay with --plan.
     #[arg(long, value_name = "FILE")]
     pub keep_plan: Option<PathBuf>,
@@ -67,7 +67,7 @@ pub struct Run {
     pub log: Option<String>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
     /// Save the trace (every entry hashed into the digest) to a file, for `diff`.
     #[arg(long, value_name = "FILE")]
     pub keep_trace: Option<PathBuf>,
@@ -89,73 +89,81 @@ pub struct Run {
 }
 
 /// Runs one seed and prints its report.
-pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
-    let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
-    let options = session.options(&scenario, args.seed, &args.changes, trace_level(args))?;
+pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
+    let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
+    let options =
+        session.run_options(&scenario, args.seed, &args.changes, required_trace_level(args))?;
     let window = if args.keep_trace.is_some() { 0..u64::MAX } else { 0..0 };
     let options = Options { window, ..options };
     let seed = options.seed;
-    check_plan_path(args)?;
-    let cure = if args.no_cure { None } else { session.fix(&scenario)? };
+    check_keep_plan_path(args)?;
+    let cure = if args.no_cure { None } else { session.load_fix_scenario(&scenario)? };
     if let Some(filter) = &args.log {
-        report::log::start(filter)?;
+        report::log::init_logging(filter)?;
     }
-    let mut files = RunFiles::open(
+    let mut files = RunOutputFiles::open(
         args.report.as_deref(),
         args.perfetto.as_deref(),
         args.keep_history.as_deref(),
     )?;
-    let mut examined = with_progress(session, &scenario, &options, files.observer())?;
+    let mut examined = run_seed_with_progress(session, &scenario, &options, files.observer())?;
     files.finish(&mut examined)?;
     let outcome = &examined.outcome;
-    session.check_columns(&scenario, outcome)?;
+    session.check_metric_columns(&scenario, outcome)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
-    let cure = cure.map(|cure| with_progress(session, &cure, &base, None)).transpose()?;
+    let cure = cure.map(|cure| run_seed_with_progress(session, &cure, &base, None)).transpose()?;
     if let Some(path) = &args.keep_plan {
-        let plan = exact_plan(session, &args.changes, &scenario, &options, outcome)?;
-        write_atomically(path, &plan.artifact())?;
-        err(&format!("plan saved to {}\n", path.display()));
+        let plan = exact_replay_plan(session, &args.changes, &scenario, &options, outcome)?;
+        write_atomically(path, &plan.to_toml())?;
+        print_stderr(&format!("plan saved to {}\n", path.display()));
     }
     if let Some(path) = &args.keep_trace {
-        kernel::trace_file::write(path, &outcome.entries)?;
-        err(&format!("trace saved to {}\n", path.display()));
+        kernel::trace_file::write_trace_file(path, &outcome.entries)?;
+        print_stderr(&format!("trace saved to {}\n", path.display()));
     }
     let page = RunReport {
-        change_args: args.changes.shell_arguments(),
+        override_args: args.changes.to_shell_arguments(),
         evidence: &examined.evidence,
-        diagnosis: match args.format {
-            Format::Human => diagnose(session, &args.scenario, &args.changes, &examined)?,
-            Format::Json => None,
+        final_fault_diagnosis: match args.format {
+            OutputFormat::Human => {
+                diagnose_with_progress(session, &args.scenario, &args.changes, &examined)?
+            }
+            OutputFormat::Json => None,
         },
-        fix: cure.as_ref().map(|cure| &cure.outcome),
+        fix_outcome: cure.as_ref().map(|cure| &cure.outcome),
         with_trace: matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full)),
         ..RunReport::new(session, &args.scenario, &scenario, outcome)
     };
-    files.write_report(&page)?;
+    files.write_html_report(&page)?;
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
-    let replay = Replay::of(args.recorded_by.as_ref(), expect, &scenario, outcome);
+    let replay = ReplayComparison::of(args.recorded_by.as_ref(), expect, &scenario, outcome);
     match args.format {
-        Format::Json => {
-            out(&report::run::json::line(&scenario, &examined, cure.as_ref(), replay.as_ref()))
-        }
+        OutputFormat::Json => print_stdout(&report::run::json::render_json(
+            &scenario,
+            &examined,
+            cure.as_ref(),
+            replay.as_ref(),
+        )),
         // A run with an observer always records a trace. Drop it, since none was requested.
-        Format::Human if options.trace == Trace::Off => {
+        OutputFormat::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
-            out(&RunReport { outcome, ..page }.render());
+            print_stdout(&RunReport { outcome, ..page }.render());
         }
-        Format::Human => out(&page.render_with_trace()),
+        OutputFormat::Human => print_stdout(&page.render_with_trace()),
     }
-    if let Some(warning) = replay.and_then(|replay| replay.warning()) {
-        err(&warning);
+    if let Some(warning) = replay.and_then(|replay| replay.not_reproduced_warning()) {
+        print_stderr(&warning);
     }
     if args.why {
         let options = Options { window: 0..0, ..options };
-        let config = CauseConfig::default();
-        let interrupt = Interrupt::listen()?;
-        let result = cause::find(session, &scenario, &options, outcome, &config, &interrupt)?;
-        out(&report::cause::why(result.as_ref(), outcome));
+        let config = CauseSearchConfig::default();
+        let interrupt = InterruptHandler::install()?;
+        let result = cause::find_cause_with_progress(
+            session, &scenario, &options, outcome, &config, &interrupt,
+        )?;
+        print_stdout(&report::cause::render_why_section(result.as_ref(), outcome));
     }
     Ok(outcome.exit_code())
 }
@@ -164,35 +172,39 @@ pub fn run(session: &Session, args: &Run) -> Result<i32, Error> {
 pub fn run_and_render(
     session: &Session,
     name_or_path: &str,
-    changes: &Changes,
+    changes: &RunOverrides,
     seed: u64,
 ) -> Result<String, Error> {
-    let scenario = session.scenario(name_or_path, &changes.sets)?;
-    let options = session.options(&scenario, Some(seed), changes, Trace::Short)?;
-    let examined = with_progress(session, &scenario, &options, None)?;
+    let scenario = session.load_scenario(name_or_path, &changes.settings)?;
+    let options = session.run_options(&scenario, Some(seed), changes, Trace::Short)?;
+    let examined = run_seed_with_progress(session, &scenario, &options, None)?;
     let page = RunReport {
-        change_args: changes.shell_arguments(),
+        override_args: changes.to_shell_arguments(),
         evidence: &examined.evidence,
-        diagnosis: diagnose(session, name_or_path, changes, &examined)?,
-        metrics: MetricFilter::Listed,
+        final_fault_diagnosis: diagnose_with_progress(session, name_or_path, changes, &examined)?,
+        metric_filter: MetricFilter::Listed,
         ..RunReport::new(session, name_or_path, &scenario, &examined.outcome)
     };
     Ok(page.render())
 }
 
-fn diagnose(
+fn diagnose_with_progress(
     session: &Session,
     name_or_path: &str,
-    changes: &Changes,
-    run: &Examined,
-) -> Result<Option<Diagnosis>, Error> {
-    kernel::diagnosis::diagnose(session, name_or_path, changes, run, &|scenario, options| {
-        with_progress(session, scenario, options, None)
-    })
+    changes: &RunOverrides,
+    run: &OutcomeWithEvidence,
+) -> Result<Option<FinalFaultDiagnosis>, Error> {
+    kernel::diagnosis::diagnose_final_fault(
+        session,
+        name_or_path,
+        changes,
+        run,
+        &|scenario, options| run_seed_with_progress(session, scenario, options, None),
+    )
 }
 
 /// Rejects a `--keep-plan` path that would overwrite the scenario file.
-fn check_plan_path(args: &Run) -> Result<(), Error> {
+fn check_keep_plan_path(args: &RunArgs) -> Result<(), Error> {
     let canonical = |path: &Path| std::fs::canonicalize(path).ok();
     let scenario_file =
         canonical(Path::new(&args.scenario)).filter(|scenario_file| scenario_file.is_file());
@@ -205,28 +217,28 @@ fn check_plan_path(args: &Run) -> Result<(), Error> {
 }
 
 /// Runs a seed, and shows a progress line if the run is slow.
-fn with_progress(
+fn run_seed_with_progress(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
     observer: Option<Arc<Mutex<dyn Observer>>>,
-) -> Result<Examined, Error> {
-    let mut progress = report::run::progress::line(scenario, options);
+) -> Result<OutcomeWithEvidence, Error> {
+    let mut progress = report::run::progress::run_progress_line(scenario, options);
     let reached_ns = Arc::new(AtomicU64::new(0));
     let audience = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
     let outcome = with_periodic_updates(
         || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed)),
-        || examine(scenario, session.registry, options, audience),
+        || run_with_evidence(scenario, session.registry, options, audience),
     );
     progress.clear();
-    outcome.map_err(Error::data)
+    outcome.map_err(Error::invalid_data)
 }
 
 /// Returns the trace level that the requested output needs.
-fn trace_level(args: &Run) -> Trace {
+fn required_trace_level(args: &RunArgs) -> Trace {
     match (args.trace, args.format) {
-        (Some(TraceLevel::Full), Format::Human) => Trace::Full,
-        (Some(TraceLevel::Off), _) | (_, Format::Json) if args.log.is_none() => Trace::Off,
+        (Some(TraceLevel::Full), OutputFormat::Human) => Trace::Full,
+        (Some(TraceLevel::Off), _) | (_, OutputFormat::Json) if args.log.is_none() => Trace::Off,
         _ => Trace::Short,
     }
 }

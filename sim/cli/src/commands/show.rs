@@ -4,17 +4,17 @@ use clap::Args;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::terminal::out;
+use report::terminal::print_stdout;
 
-use crate::args::{seed, setting};
+use crate::args::{parse_seed, setting};
 
 /// The arguments of `show`.
 #[derive(Debug, Args)]
-pub struct Show {
+pub struct ShowArgs {
     /// A scenario name, a study name (to list its cells), or the path of a .toml file of either.
     pub scenario: String,
     /// Also show the fault plan and the configuration that this seed generates.
-    #[arg(long, value_parser = seed)]
+    #[arg(long, value_parser = parse_seed)]
     pub seed: Option<u64>,
     /// Override one or more scenario settings.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
@@ -22,12 +22,12 @@ pub struct Show {
 }
 
 /// Prints the effective scenario, or the study.
-pub fn show(session: &Session, args: &Show) -> Result<i32, Error> {
+pub fn cmd_show(session: &Session, args: &ShowArgs) -> Result<i32, Error> {
     if session.library.is_study(&args.scenario) {
-        out(&report::show::study(&session.library.study(&args.scenario)?));
+        print_stdout(&report::show::render_study(&session.library.study(&args.scenario)?));
     } else {
-        let scenario = session.scenario(&args.scenario, &args.sets)?;
-        out(&report::show::scenario(&scenario, args.seed));
+        let scenario = session.load_scenario(&args.scenario, &args.sets)?;
+        print_stdout(&report::show::render_scenario(&scenario, args.seed));
     }
     Ok(exit::OK)
 }

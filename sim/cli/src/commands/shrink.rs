@@ -9,30 +9,30 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use kernel::changes::Changes;
+use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::outcome::exit;
-use kernel::parallel::{jobs, locked};
-use kernel::replay::save_shrunk;
+use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
+use kernel::replay::save_shrunk_plan;
 use kernel::session::Session;
-use kernel::shrink::{Budget, Failure, ShrinkResult, Shrinker};
-use report::interrupt::Interrupt;
+use kernel::shrink::{Failure, ShrinkBudget, ShrinkResult, Shrinker};
+use report::interrupt::InterruptHandler;
 use report::run::text::RunReport;
-use report::terminal::{err, out};
+use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{ChangeArgs, Format, seed};
+use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
 
 /// The arguments of `shrink`.
 #[derive(Clone, Debug, Args)]
-pub struct Shrink {
+pub struct ShrinkArgs {
     /// A scenario name, or the path of a .toml file.
     pub scenario: String,
     /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
-    #[arg(long, value_parser = seed)]
+    #[arg(long, value_parser = parse_seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub changes: ChangeArgs,
+    pub changes: RunChangeArgs,
     /// Save the smallest plan in faults/plans, so that every sweep of the scenario replays it.
     #[arg(long)]
     pub keep: bool,
@@ -48,83 +48,100 @@ pub struct Shrink {
     pub jobs: Option<u16>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Shrinks the plan of a failing seed.
-pub fn shrink(session: &Session, args: &Shrink) -> Result<i32, Error> {
-    let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
-    let options = session.options(&scenario, args.seed, &args.changes, Trace::Ops)?;
+pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
+    let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
+    let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Ops)?;
     let started = Instant::now();
-    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
-    let failure =
-        Failure::of(&outcome, &scenario).ok_or_else(|| report::shrink::no_failure(&outcome))?;
-    let is_human = args.format == Format::Human;
+    let outcome =
+        kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
+    let failure = Failure::of(&outcome, &scenario)
+        .ok_or_else(|| report::shrink::no_failure_error(&outcome))?;
+    let is_human = args.format == OutputFormat::Human;
     if is_human {
         let page = RunReport::new(session, &args.scenario, &scenario, &outcome);
-        out(&RunReport { change_args: args.changes.shell_arguments(), ..page }.opening());
+        print_stdout(
+            &RunReport { override_args: args.changes.to_shell_arguments(), ..page }
+                .render_opening(),
+        );
     }
-    let interrupt = Interrupt::listen()?;
-    let mut budget = Budget::new(args.budget, jobs(args.jobs));
-    budget.runs = args.runs.unwrap_or(u64::MAX);
+    let interrupt = InterruptHandler::install()?;
+    let mut budget = ShrinkBudget::new(args.budget, jobs_or_cpu_count(args.jobs));
+    budget.runs_max = args.runs.unwrap_or(u64::MAX);
     let shrinker = Shrinker::new(session, &scenario, &options, &outcome, failure)?;
     if is_human {
-        out(&report::shrink::header(shrinker.initial(), started.elapsed()));
+        print_stdout(&report::shrink::render_table_header(
+            shrinker.initial_result(),
+            started.elapsed(),
+        ));
     }
-    let output = Output {
-        program: session.registry.program(),
+    let output = ShrinkResultWriter {
+        program_name: session.registry.program(),
         scenario: args.scenario.clone(),
-        changes: args.changes.0.clone(),
+        run_changes: args.changes.0.clone(),
         format: args.format,
-        root: session.root(),
-        directory: (!args.keep).then(|| session.state_dir("shrink")),
+        project_root: session.project_root(),
+        plan_directory: (!args.keep).then(|| session.state_dir("shrink")),
         started,
     };
-    let latest = Arc::new(Mutex::new(shrinker.initial().clone()));
+    let latest = Arc::new(Mutex::new(shrinker.initial_result().clone()));
     interrupt.set_fallback({
         let output = output.clone();
         let latest = latest.clone();
         move || {
-            let _ = output.finish(&locked(&latest));
+            let _ = output.save_and_print(&lock_ignoring_poison(&latest));
             std::process::exit(exit::INTERRUPTED);
         }
     });
     let result = shrinker.run(budget, &|| interrupt.is_stopped(), &mut |result| {
-        let mut latest = locked(&latest);
+        let mut latest = lock_ignoring_poison(&latest);
         *latest = result.clone();
         if is_human {
-            out(&report::shrink::last_step(result, started.elapsed()));
+            print_stdout(&report::shrink::render_last_step(result, started.elapsed()));
         }
     });
-    let interrupted = interrupt.claim_if_stopped();
-    output.finish(&result)?;
+    let interrupted = interrupt.claim_output_if_stopped();
+    output.save_and_print(&result)?;
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
 /// Saves and prints the result. It owns its data, because the signal handler may have to use it.
 #[derive(Clone)]
-struct Output {
-    program: &'static str,
+struct ShrinkResultWriter {
+    program_name: &'static str,
     scenario: String,
-    changes: Changes,
-    format: Format,
-    root: PathBuf,
+    run_changes: RunOverrides,
+    format: OutputFormat,
+    project_root: PathBuf,
     /// Where to save the plan. `None` means the project's `faults/plans`.
-    directory: Option<PathBuf>,
+    plan_directory: Option<PathBuf>,
     started: Instant,
 }
 
-impl Output {
-    fn finish(&self, result: &ShrinkResult) -> Result<(), Error> {
-        let saved = save_shrunk(&self.root, self.directory.as_deref(), &self.changes, result)?;
-        let command = report::shrink::replay_command(self.program, &self.scenario, &saved);
-        if self.format == Format::Json {
-            out(&report::shrink::json(result, &saved, &command, self.started.elapsed()));
+impl ShrinkResultWriter {
+    fn save_and_print(&self, result: &ShrinkResult) -> Result<(), Error> {
+        let saved = save_shrunk_plan(
+            &self.project_root,
+            self.plan_directory.as_deref(),
+            &self.run_changes,
+            result,
+        )?;
+        let command = report::shrink::replay_command(self.program_name, &self.scenario, &saved);
+        if self.format == OutputFormat::Json {
+            print_stdout(&report::shrink::render_json(
+                result,
+                &saved,
+                &command,
+                self.started.elapsed(),
+            ));
             return Ok(());
         }
-        out(&report::shrink::summary(result, &command));
-        if self.directory.is_none() {
-            err(&format!("plan saved to {}\n", saved.path.display()));
+        print_stdout(&report::shrink::render_smallest_plan(result, &command));
+        if self.plan_directory.is_none() {
+            print_stderr(&format!("plan saved to {}\n", saved.path.display()));
         }
         Ok(())
     }

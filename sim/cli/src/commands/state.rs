@@ -6,63 +6,64 @@ use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::outcome::exit;
 use kernel::run::Options;
-use kernel::session::{Session, require_known};
-use report::terminal::out;
-use report::text::instant;
+use kernel::session::{Session, require_known_name};
+use report::terminal::print_stdout;
+use report::text::format_timestamp;
 
-use crate::args::{ChangeArgs, Format, seed};
+use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
 
 /// The arguments of `state`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct StateArgs {
     /// A scenario name, or the path of a .toml file.
     pub scenario: String,
     /// The seed [default: from --plan, else MADSIM_TEST_SEED, else 0].
-    #[arg(long, value_parser = seed)]
+    #[arg(long, value_parser = parse_seed)]
     pub seed: Option<u64>,
     /// The time since the start of the run: `1.25s`, `'1.445 976'` as printed in timelines, or
     /// `end`.
-    #[arg(long, value_name = "TIME", value_parser = parse_at)]
+    #[arg(long, value_name = "TIME", value_parser = parse_at_flag)]
     pub at: u64,
     /// Show only this host, such as n1 or c2 (repeatable).
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
     #[command(flatten)]
-    pub changes: ChangeArgs,
+    pub changes: RunChangeArgs,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Parses `--at` into nanoseconds. `end` becomes `u64::MAX`.
-fn parse_at(text: &str) -> Result<u64, String> {
+fn parse_at_flag(text: &str) -> Result<u64, String> {
     if text.trim() == "end" { Ok(u64::MAX) } else { parse_instant(text) }
 }
 
 /// Runs a seed up to the given time and prints the state of the cluster.
-pub fn state(session: &Session, args: &Args) -> Result<i32, Error> {
-    let scenario = session.scenario(&args.scenario, &args.changes.sets)?;
-    let options = session.options(&scenario, args.seed, &args.changes, Trace::Off)?;
+pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
+    let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
+    let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Off)?;
     let seed = options.seed;
     let options = Options { look_at: Some(args.at), ..options };
-    let outcome = kernel::run::run(&scenario, session.registry, &options).map_err(Error::data)?;
+    let outcome =
+        kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
     let Some(mut snapshot) = outcome.sight else {
         let text = format!(
             "the run ends at {} s, before the time given with --at",
-            instant(outcome.virtual_ns)
+            format_timestamp(outcome.virtual_ns)
         );
         return Err(Error::usage(text));
     };
     for host in &args.hosts {
-        require_known(host, snapshot.hosts.iter().map(|h| h.name.as_str()), "unknown host")?;
+        require_known_name(host, snapshot.hosts.iter().map(|h| h.name.as_str()), "unknown host")?;
     }
     if !args.hosts.is_empty() {
         snapshot.hosts.retain(|h| args.hosts.contains(&h.name));
         snapshot.links.retain(|(from, to, _)| args.hosts.iter().any(|h| h == from || h == to));
     }
-    out(&match args.format {
-        Format::Json => report::state::json(&scenario.name, seed, &snapshot),
-        Format::Human => report::state::text(&scenario.name, seed, &snapshot),
+    print_stdout(&match args.format {
+        OutputFormat::Json => report::state::render_json(&scenario.name, seed, &snapshot),
+        OutputFormat::Human => report::state::render_text(&scenario.name, seed, &snapshot),
     });
     Ok(exit::OK)
 }
@@ -73,7 +74,10 @@ mod tests {
 
     #[test]
     fn at_accepts_a_time_or_end() {
-        assert_eq!((parse_at("1.967"), parse_at("end")), (Ok(1_967_000_000), Ok(u64::MAX)));
-        assert!(parse_at("2").is_err());
+        assert_eq!(
+            (parse_at_flag("1.967"), parse_at_flag("end")),
+            (Ok(1_967_000_000), Ok(u64::MAX))
+        );
+        assert!(parse_at_flag("2").is_err());
     }
 }

@@ -11,20 +11,22 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use host::text::quoted;
+use host::text::shell_quote;
 use host::unit::parse_duration;
-use kernel::changes::Changes;
+use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use kernel::storm::{Protocol, Storm};
+use kernel::storm::{ClientProtocol, StormConfig};
 use kernel::sweep::Sweep;
-use report::interrupt::Interrupt;
-use report::sweep::{Findings, SweepPage};
-use report::terminal::out;
+use report::interrupt::InterruptHandler;
+use report::sweep::{CiReporter, SweepHtmlReport};
+use report::terminal::print_stdout;
 
-use super::sweep::Reports;
-use crate::args::{CheckFlags, FindingsArgs, Format, Runner, seed, seeds, setting};
+use super::sweep::SweepOutputs;
+use crate::args::{
+    CheckFlags, FindingsArgs, OutputFormat, SweepRunnerArgs, parse_seed, parse_seed_range, setting,
+};
 
 /// The protocol that the built-in clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -39,7 +41,7 @@ pub enum ProtocolArg {
 
 /// Whether an fsync of a file also persists directory entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Journal {
+pub enum JournalModeArg {
     /// As on ext4, an fsync of a file also persists its directory entry.
     Ext4,
     /// Only POSIX guarantees: a directory entry needs an fsync of its directory.
@@ -62,7 +64,7 @@ A custom client prints one line before each request and one after it, and flushe
   {\"type\": \"invoke\", \"process\": 0, \"f\": \"write\", \"key\": \"a\", \"value\": 1}
   {\"type\": \"ok\", \"process\": 0, \"f\": \"write\", \"key\": \"a\", \"value\": 1}
 Instead of \"ok\", use \"fail\" if the request definitely had no effect, or \"info\" if it may have.")]
-pub struct Args {
+pub struct StormArgs {
     /// The number of hosts that run the command.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     pub hosts: u64,
@@ -83,28 +85,28 @@ pub struct Args {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub clients: Option<u64>,
     /// Set an environment variable for the program (repeatable).
-    #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_env_var)]
     pub env: Vec<String>,
     /// Copy a file or directory onto each host's disk before the first boot (repeatable).
     /// DESTINATION is relative to /data; if it is omitted or ends with `/`, the name of SOURCE is
     /// appended.
-    #[arg(long = "file", value_name = "SOURCE[:DESTINATION]", value_parser = file)]
+    #[arg(long = "file", value_name = "SOURCE[:DESTINATION]", value_parser = parse_file_mapping)]
     pub files: Vec<String>,
     /// A different command to run on every host except the first.
     #[arg(long, value_name = "COMMAND")]
     pub others: Option<String>,
     /// The seeds to run, from A up to but excluding B.
-    #[arg(long, value_name = "A..B", value_parser = seeds, default_value = "0..20")]
+    #[arg(long, value_name = "A..B", value_parser = parse_seed_range, default_value = "0..20")]
     pub seeds: Range<u64>,
     /// Run a single seed.
-    #[arg(long, value_parser = seed, conflicts_with = "seeds")]
+    #[arg(long, value_parser = parse_seed, conflicts_with = "seeds")]
     pub seed: Option<u64>,
     /// How long clients send requests, in virtual time. Each seed lengthens the run by up to 25%.
     #[arg(long, default_value = "5s", value_parser = parse_duration)]
     pub duration: Duration,
     /// The file system's durability guarantees for directory entries.
     #[arg(long, value_enum, default_value = "ext4")]
-    pub journal: Journal,
+    pub journal: JournalModeArg,
     /// Inject only the final fault (see --final-fault).
     #[arg(long)]
     pub calm: bool,
@@ -113,14 +115,14 @@ pub struct Args {
     pub save: Option<PathBuf>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
     #[command(flatten)]
     pub checks: CheckFlags,
     /// Override one or more settings of the generated scenario; `show` lists the keys.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
     #[command(flatten)]
-    pub runner: Runner,
+    pub runner: SweepRunnerArgs,
     /// The program and its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,
@@ -129,13 +131,13 @@ pub struct Args {
 }
 
 /// Parses `NAME=VALUE`.
-fn variable(text: &str) -> Result<String, String> {
+fn parse_env_var(text: &str) -> Result<String, String> {
     let is_valid = text.split_once('=').is_some_and(|(name, _)| !name.is_empty());
     is_valid.then(|| text.to_string()).ok_or_else(|| format!("expected NAME=VALUE, got `{text}`"))
 }
 
 /// Parses `SOURCE:DESTINATION` or `SOURCE`, and makes both paths absolute.
-fn file(text: &str) -> Result<String, String> {
+fn parse_file_mapping(text: &str) -> Result<String, String> {
     let split = text.rsplit_once(':').filter(|_| !std::path::Path::new(text).exists());
     let (source, destination) = split.unwrap_or((text, ""));
     let source = std::fs::canonicalize(source).map_err(|error| format!("{source}: {error}"))?;
@@ -146,26 +148,26 @@ fn file(text: &str) -> Result<String, String> {
     Ok(format!("{}:{}", source.display(), destination.display()))
 }
 
-impl Args {
-    fn storm(&self) -> Storm {
-        let mut storm = Storm::new(&self.command[0], &self.command[1..]);
-        storm.hosts = self.hosts;
-        storm.others = self.others.clone();
+impl StormArgs {
+    fn to_storm(&self) -> StormConfig {
+        let mut storm = StormConfig::new(&self.command[0], &self.command[1..]);
+        storm.host_count = self.hosts;
+        storm.other_hosts_command = self.others.clone();
         storm.env = self.env.clone();
-        storm.files = self.files.clone();
-        storm.posix_journal = self.journal == Journal::Posix;
-        storm.speaks = self.speaks.map(|speaks| match speaks {
-            ProtocolArg::Redis => Protocol::Redis,
-            ProtocolArg::Memcached => Protocol::Memcached,
-            ProtocolArg::Http => Protocol::Http,
+        storm.files_to_copy = self.files.clone();
+        storm.posix_only_fsync = self.journal == JournalModeArg::Posix;
+        storm.protocol = self.speaks.map(|speaks| match speaks {
+            ProtocolArg::Redis => ClientProtocol::Redis,
+            ProtocolArg::Memcached => ClientProtocol::Memcached,
+            ProtocolArg::Http => ClientProtocol::Http,
         });
         storm.port = self.port;
-        storm.client = self.client.clone();
-        storm.clients = self.clients;
-        storm.duration = self.duration;
-        storm.calm = self.calm;
+        storm.client_command = self.client.clone();
+        storm.client_count = self.clients;
+        storm.load_duration = self.duration;
+        storm.final_fault_only = self.calm;
         storm.allow_stale_reads = self.checks.allow_stale_reads;
-        for (key, value) in self.checks.settings() {
+        for (key, value) in self.checks.scenario_settings() {
             storm.check_settings.extend(value.map(|value| (key, value)));
         }
         storm
@@ -173,34 +175,48 @@ impl Args {
 }
 
 /// Generates a scenario from the arguments, sweeps it and prints the results.
-pub fn storm(session: &Session, args: &Args) -> Result<i32, Error> {
-    let scenario_path = args.storm().save(session, args.save.as_deref())?;
-    let page = args.runner.report.as_ref().map(|path| SweepPage::new(path, session.registry, 1));
-    let page = page.transpose()?;
-    let findings = Findings::new(session, &args.findings.files(), false)?;
-    let changes = Changes::of_sets(args.sets.clone());
-    let mut config = args.runner.config(&scenario_path);
-    config.spec.changes = changes.clone();
+pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
+    let scenario_path = args.to_storm().write_scenario(session, args.save.as_deref())?;
+    let page =
+        args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
+    let html_report = page.transpose()?;
+    let ci_findings = CiReporter::new(session, &args.findings.findings_files(), false)?;
+    let changes = RunOverrides::from_settings(args.sets.clone());
+    let mut config = args.runner.sweep_config(&scenario_path);
+    config.run_spec.changes = changes.clone();
     config.seeds = Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1)));
-    config.policy = args.findings.policy(&findings, args.runner.tolerance.into());
+    config.failure_policy =
+        args.findings.sweep_failure_policy(&ci_findings, args.runner.tolerance.into());
     let sweep = Sweep::new(session, config)?;
-    let reports = Reports { format: args.format, json_summary: false, page, findings };
+    let reports = SweepOutputs {
+        stdout_format: args.format,
+        prints_json_summary: false,
+        html_report,
+        ci_findings,
+    };
     let reports = Arc::new(Mutex::new(reports));
-    let Some((result, code)) = super::sweep::run(&sweep, &reports, &Interrupt::listen()?)? else {
+    let Some((result, code)) =
+        super::sweep::run_and_report(&sweep, &reports, &InterruptHandler::install()?)?
+    else {
         return Ok(exit::INTERRUPTED);
     };
-    if args.format == Format::Json {
+    if args.format == OutputFormat::Json {
         return Ok(code);
     }
-    if let Some(failed) = result.tally.failures.iter().find(|failed| failed.has_timeline()) {
-        out(&super::run::run_and_render(session, &result.spec.scenario, &changes, failed.seed)?);
+    if let Some(failed) = result.tally.listed_failures.iter().find(|failed| failed.has_timeline()) {
+        print_stdout(&super::run::run_and_render(
+            session,
+            &result.run_spec.scenario,
+            &changes,
+            failed.seed,
+        )?);
     }
     if code != exit::VACUOUS {
         let program = session.registry.program();
-        let change_flags = changes.shell_arguments();
-        out(&format!(
+        let change_flags = changes.to_shell_arguments();
+        print_stdout(&format!(
             "  more       {program} sweep {} --seeds 0..1000{change_flags}\n",
-            quoted(&scenario_path)
+            shell_quote(&scenario_path)
         ));
     }
     Ok(code)

@@ -10,25 +10,25 @@ use host::unit::Size;
 use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
-use kernel::parallel::jobs;
+use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
 use kernel::study::{StudyConfig, StudyRunner};
-use report::interrupt::Interrupt;
-use report::study::{StudyReport, map_file, progress};
-use report::terminal::{Paint, err, out};
+use report::interrupt::InterruptHandler;
+use report::study::{StudyReport, heat_map_file_name, progress_callback};
+use report::terminal::{ColourMode, print_stderr, print_stdout};
 use reproduce::results::update_study;
 
 use crate::args::machine::MachineArgs;
-use crate::args::{seeds, setting, size};
+use crate::args::{parse_memory_limit, parse_seed_range, setting};
 
 /// The flags that change a study or its output, and therefore conflict with `--update-results`.
-const OVERRIDE_FLAGS: [&str; 10] = [
+const STUDY_OVERRIDE_FLAGS: [&str; 10] = [
     "sets", "seeds", "format", "scenario", "vary", "measures", "profile", "rtt", "fsync", "report",
 ];
 
 /// The arguments of `study`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct Args {
+pub struct StudyArgs {
     /// A study name or path, or a scenario if --vary is given. Must come before --set.
     pub study: String,
     /// Fix one or more study parameters or scenario settings to a single value.
@@ -47,7 +47,7 @@ pub struct Args {
     #[command(flatten)]
     pub machine: MachineArgs,
     /// The seeds for each cell, from A up to but excluding B [default: the study's seeds].
-    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    #[arg(long, value_name = "A..B", value_parser = parse_seed_range)]
     pub seeds: Option<Range<u64>>,
     /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -60,10 +60,10 @@ pub struct Args {
     #[arg(long)]
     pub fresh: bool,
     /// Write the result to results/studies.
-    #[arg(long, alias = "bless", conflicts_with_all = OVERRIDE_FLAGS)]
+    #[arg(long, alias = "bless", conflicts_with_all = STUDY_OVERRIDE_FLAGS)]
     pub update_results: bool,
     /// The memory limit per worker process; a seed that exceeds it has no result.
-    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "4GiB")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, default_value = "4GiB")]
     pub memory: Size,
     /// The wall-clock timeout per seed.
     #[arg(long, hide = true, value_parser = host::unit::parse_duration, default_value = "60s")]
@@ -88,76 +88,76 @@ pub enum StudyFormat {
 }
 
 /// Runs a study and prints its result.
-pub fn study(session: &Session, args: &Args) -> Result<i32, Error> {
+pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
-    let config = config(session, args)?;
+    let config = build_study_config(session, args)?;
     if args.update_results {
-        return update_results(session, config);
+        return update_study_results(session, config);
     }
     let runner = StudyRunner::new(session, config)?;
-    let interrupt = Interrupt::listen()?;
-    let path = runner.directory().join("results.jsonl");
+    let interrupt = InterruptHandler::install()?;
+    let path = runner.results_dir().join("results.jsonl");
     interrupt.set_fallback(move || {
-        err(&format!(
+        print_stderr(&format!(
             "interrupted; results so far are in {}; run the command again to resume\n",
             path.display()
         ));
         std::process::exit(exit::INTERRUPTED);
     });
-    let result = runner.run(&|| interrupt.is_stopped(), &mut progress(&runner))?;
+    let result = runner.run(&|| interrupt.is_stopped(), &mut progress_callback(&runner))?;
     let Some(result) = result else {
-        if interrupt.claim_if_stopped() {
-            err("interrupted; run the command again to resume\n");
+        if interrupt.claim_output_if_stopped() {
+            print_stderr("interrupted; run the command again to resume\n");
         }
         return Ok(exit::INTERRUPTED);
     };
     let report = StudyReport::new(&result);
-    for (column, svg) in report.maps() {
-        let path = runner.directory().join(map_file("map", column));
+    for (column, svg) in report.render_heat_maps() {
+        let path = runner.results_dir().join(heat_map_file_name("map", column));
         write_atomically(&path, &svg)?;
-        err(&format!("heat map written to {}\n", path.display()));
+        print_stderr(&format!("heat map written to {}\n", path.display()));
     }
     if let Some(path) = &args.report {
-        report.layout().write(path)?;
+        report.build_html_layout().write_html(path)?;
     }
-    out(&match args.format {
-        StudyFormat::Human => report.text(Paint::stdout()),
-        StudyFormat::Json => report.json(),
-        StudyFormat::Csv => report.csv(),
+    print_stdout(&match args.format {
+        StudyFormat::Human => report.render_text(ColourMode::for_stdout()),
+        StudyFormat::Json => report.render_json(),
+        StudyFormat::Csv => report.render_csv(),
     });
     Ok(result.exit_code)
 }
 
 /// Runs the study and writes its files to `results/studies`.
-fn update_results(session: &Session, config: StudyConfig) -> Result<i32, Error> {
-    let interrupt = Interrupt::listen()?;
-    let written = &mut |path: &Path| out(&format!("{} written\n", path.display()));
+fn update_study_results(session: &Session, config: StudyConfig) -> Result<i32, Error> {
+    let interrupt = InterruptHandler::install()?;
+    let written = &mut |path: &Path| print_stdout(&format!("{} written\n", path.display()));
     if update_study(session, config, &|| interrupt.is_stopped(), written)? {
         return Ok(exit::OK);
     }
     interrupt.claim_output();
-    err("interrupted; run the command again to resume\n");
+    print_stderr("interrupted; run the command again to resume\n");
     Ok(exit::INTERRUPTED)
 }
 
 /// Builds the study's config from the flags.
-fn config(session: &Session, args: &Args) -> Result<StudyConfig, Error> {
+fn build_study_config(session: &Session, args: &StudyArgs) -> Result<StudyConfig, Error> {
     let mut config = StudyConfig::new(&args.study);
     let spec = &mut config.spec;
-    spec.sets = args.sets.clone();
-    spec.vary = args.vary.clone();
-    spec.measures = args.measures.clone();
-    spec.scenario = args.scenario.clone();
+    spec.overrides = args.sets.clone();
+    spec.varied_values = args.vary.clone();
+    spec.extra_metrics = args.measures.clone();
+    spec.scenario_override = args.scenario.clone();
     let machine = args.machine.spec();
-    if machine.is_given() {
+    if machine.has_any_option() {
         let scenario = spec.load(session)?.scenario;
-        spec.sets.splice(..0, machine.settings(session, &scenario)?);
+        spec.overrides.splice(..0, machine.scenario_overrides(session, &scenario)?);
     }
     config.seeds = args.seeds.clone();
-    config.jobs = jobs(args.jobs);
-    config.memory = args.memory;
+    config.jobs = jobs_or_cpu_count(args.jobs);
+    config.worker_memory_limit = args.memory;
     config.seed_timeout = args.patience;
-    config.directory = args.out.clone();
-    config.fresh = args.fresh;
+    config.results_dir = args.out.clone();
+    config.discard_stored_results = args.fresh;
     Ok(config)
 }

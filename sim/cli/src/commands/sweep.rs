@@ -6,28 +6,30 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use kernel::error::{Error, worst};
+use kernel::error::{Error, worst_exit_code};
 use kernel::outcome::exit;
-use kernel::parallel::locked;
+use kernel::parallel::lock_ignoring_poison;
 use kernel::session::Session;
-use kernel::sweep::{Directory, Event, Resume, SeedList, Sweep, SweepConfig, SweepResult};
-use report::interrupt::Interrupt;
-use report::progress::{self, Progress};
-use report::sweep::{Findings, Summary, SweepPage, summary_json};
-use report::terminal::{err, out};
+use kernel::sweep::{
+    ResultsDirectory, ResumeMode, SeedList, Sweep, SweepConfig, SweepEvent, SweepResult,
+};
+use report::interrupt::InterruptHandler;
+use report::progress::{self, ProgressLine};
+use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, summary_json};
+use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{ChangeArgs, FindingsArgs, Format, Runner, seeds};
+use crate::args::{FindingsArgs, OutputFormat, RunChangeArgs, SweepRunnerArgs, parse_seed_range};
 
 /// The argument that selects all scenarios.
-const ALL: &str = "all";
+const ALL_SCENARIOS_ARG: &str = "all";
 
 /// The arguments of `sweep`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct SweepArgs {
     /// A scenario name, the path of a .toml file, or `all`.
     pub scenario: String,
     /// The seeds to run, from A up to but excluding B [default: 0 to the scenario's ci.seeds].
-    #[arg(long, value_name = "A..B", value_parser = seeds)]
+    #[arg(long, value_name = "A..B", value_parser = parse_seed_range)]
     pub seeds: Option<Range<u64>>,
     /// Read the seeds from a file, one per line, as written by --failed-seeds.
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
@@ -37,7 +39,7 @@ pub struct Args {
     #[arg(long, value_name = "CONDITION")]
     pub branch_at: Option<String>,
     /// The number of branches to run from each seed that reaches the --branch-at condition.
-    #[arg(long, value_name = "N", default_value_t = 4, value_parser = branches)]
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = parse_branch_count)]
     pub branches: u64,
     /// Start no new seeds after the scenario's ci.seconds, and fail if fewer than ci.seeds ran.
     /// Implied by `all` without --seeds.
@@ -51,73 +53,82 @@ pub struct Args {
     #[arg(long)]
     pub coverage: bool,
     #[command(flatten)]
-    pub runner: Runner,
+    pub runner: SweepRunnerArgs,
     #[command(flatten)]
-    pub changes: ChangeArgs,
+    pub changes: RunChangeArgs,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
     #[command(flatten)]
     pub findings: FindingsArgs,
 }
 
-fn branches(text: &str) -> Result<u64, String> {
+fn parse_branch_count(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|n| (1..=10_000).contains(n));
     number.ok_or_else(|| format!("invalid number of branches `{text}`; expected 1 to 10000"))
 }
 
 /// Sweeps one scenario, or all of them in sequence.
-pub fn sweep(session: &Session, args: &Args) -> Result<i32, Error> {
-    let is_all = args.scenario == ALL;
+pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
+    let is_all = args.scenario == ALL_SCENARIOS_ARG;
     let names = if is_all { session.library.scenario_names() } else { vec![args.scenario.clone()] };
-    let page =
-        args.runner.report.as_ref().map(|path| SweepPage::new(path, session.registry, names.len()));
-    let page = page.transpose()?;
-    let findings = Findings::new(session, &args.findings.files(), is_all)?;
-    let sweeps = load(session, &names, config(args, &findings)?)?;
+    let page = args
+        .runner
+        .report
+        .as_ref()
+        .map(|path| SweepHtmlReport::new(path, session.registry, names.len()));
+    let html_report = page.transpose()?;
+    let ci_findings = CiReporter::new(session, &args.findings.findings_files(), is_all)?;
+    let sweeps = load_sweeps(session, &names, build_sweep_config(args, &ci_findings)?)?;
     if let Some(path) = args.seeds_from.as_ref().filter(|_| sweeps.is_empty()) {
-        err(&format!("{}: no seed to run\n", path.display()));
-        return findings.write().map(|()| exit::OK);
+        print_stderr(&format!("{}: no seed to run\n", path.display()));
+        return ci_findings.write_files().map(|()| exit::OK);
     }
-    let reports = Reports { format: args.format, json_summary: true, page, findings };
+    let reports = SweepOutputs {
+        stdout_format: args.format,
+        prints_json_summary: true,
+        html_report,
+        ci_findings,
+    };
     let reports = Arc::new(Mutex::new(reports));
-    let interrupt = Interrupt::listen()?;
+    let interrupt = InterruptHandler::install()?;
     let mut codes = Vec::new();
     for sweep in &sweeps {
-        match run(sweep, &reports, &interrupt)? {
+        match run_and_report(sweep, &reports, &interrupt)? {
             None => return Ok(exit::INTERRUPTED),
             Some((_, code)) => codes.push(code),
         }
     }
-    if is_all && args.format == Format::Human {
+    if is_all && args.format == OutputFormat::Human {
         let failed = codes.iter().filter(|code| **code != exit::OK).count();
-        out(&format!("{failed} of {} scenarios failed\n", codes.len()));
+        print_stdout(&format!("{failed} of {} scenarios failed\n", codes.len()));
     }
-    Ok(worst(codes))
+    Ok(worst_exit_code(codes))
 }
 
 /// Builds the sweep's config from the flags.
-fn config(args: &Args, findings: &Findings) -> Result<SweepConfig, Error> {
-    let is_all = args.scenario == ALL;
+fn build_sweep_config(args: &SweepArgs, findings: &CiReporter) -> Result<SweepConfig, Error> {
+    let is_all = args.scenario == ALL_SCENARIOS_ARG;
     let runner = &args.runner;
-    let mut config = runner.config(&args.scenario);
-    config.spec.changes = args.changes.0.clone();
-    config.spec.branch_at = args.branch_at.clone().map(|check| (check, args.branches));
-    config.spec.coverage = args.coverage;
+    let mut config = runner.sweep_config(&args.scenario);
+    config.run_spec.changes = args.changes.0.clone();
+    config.run_spec.branch_at = args.branch_at.clone().map(|check| (check, args.branches));
+    config.run_spec.track_coverage = args.coverage;
     config.seeds = args.seeds.clone();
-    config.list = args.seeds_from.as_deref().map(SeedList::read).transpose()?;
-    config.time_limited = args.ci || (is_all && config.seeds.is_none() && config.list.is_none());
+    config.seed_list = args.seeds_from.as_deref().map(SeedList::read).transpose()?;
+    config.time_limited =
+        args.ci || (is_all && config.seeds.is_none() && config.seed_list.is_none());
     if let Some(dir) = runner.out.clone().filter(|_| is_all) {
-        config.directory = Directory::Below(dir);
+        config.directory = ResultsDirectory::SubdirectoryOf(dir);
     }
     config.renew_plans = args.keep;
-    config.policy = args.findings.policy(findings, runner.tolerance.into());
+    config.failure_policy = args.findings.sweep_failure_policy(findings, runner.tolerance.into());
     Ok(config)
 }
 
 /// Loads all scenarios before running any. With a seed list, skips the scenarios that have no seeds
 /// in it.
-fn load<'a>(
+fn load_sweeps<'a>(
     session: &'a Session,
     names: &[String],
     mut config: SweepConfig,
@@ -125,31 +136,31 @@ fn load<'a>(
     let mut sweeps = Vec::new();
     let mut loaded = Vec::new();
     for name in names {
-        config.spec.scenario = name.clone();
+        config.run_spec.scenario = name.clone();
         let sweep = Sweep::new(session, config.clone())?;
         loaded.push(sweep.scenario().name.clone());
-        if config.list.is_some() && sweep.seeds().count() == 0 {
+        if config.seed_list.is_some() && sweep.seeds().count() == 0 {
             continue;
         }
         sweeps.push(sweep);
         // An interrupted `sweep all` may not have reached the later scenarios, so only the first
         // must have results to resume.
-        if config.resume == Resume::Required {
-            config.resume = Resume::IfPresent;
+        if config.resume == ResumeMode::Required {
+            config.resume = ResumeMode::IfPresent;
         }
     }
-    if let Some(list) = &config.list {
-        list.check_names(session, &loaded)?;
+    if let Some(list) = &config.seed_list {
+        list.check_scenario_names(session, &loaded)?;
     }
     Ok(sweeps)
 }
 
 /// Runs the sweep of one scenario and reports it, even after an interrupt or an error. Returns its
 /// result and exit code, or `None` if it was interrupted.
-pub fn run(
+pub fn run_and_report(
     sweep: &Sweep<'_>,
-    reports: &Arc<Mutex<Reports>>,
-    interrupt: &Interrupt,
+    reports: &Arc<Mutex<SweepOutputs>>,
+    interrupt: &InterruptHandler,
 ) -> Result<Option<(SweepResult, i32)>, Error> {
     let open = sweep.open()?;
     let handle = open.handle();
@@ -157,66 +168,69 @@ pub fn run(
         let handle = handle.clone();
         let reports = reports.clone();
         move || {
-            locked(&reports).add(&handle.finish(Some(exit::INTERRUPTED)));
+            lock_ignoring_poison(&reports).write_result(&handle.finish(Some(exit::INTERRUPTED)));
             std::process::exit(exit::INTERRUPTED);
         }
     });
-    let format = locked(reports).format;
-    let mut progress = Progress::new(&sweep.scenario().name, open.pending());
+    let format = lock_ignoring_poison(reports).stdout_format;
+    let mut progress = ProgressLine::new(&sweep.scenario().name, open.pending_seed_count());
     let ran = open.run(&|| interrupt.is_stopped(), move |event| match event {
-        Event::Seed { json, .. } if format == Format::Json => {
+        SweepEvent::Seed { json, .. } if format == OutputFormat::Json => {
             progress.clear();
-            out(&format!("{json}\n"));
+            print_stdout(&format!("{json}\n"));
         }
-        Event::Progress { finished, failed } => progress.tick(finished, failed),
+        SweepEvent::Progress { finished, failed } => progress.tick(finished, failed),
         _ => {}
     });
     if let Err(error) = ran {
-        let result = handle.finish(Some(error.code));
-        locked(reports).add(&result);
-        let text =
-            format!("{error}; {} of {} seeds are saved", result.tally.seeds, result.seeds.count());
-        return Err(Error::new(error.code, text));
+        let result = handle.finish(Some(error.exit_code));
+        lock_ignoring_poison(reports).write_result(&result);
+        let text = format!(
+            "{error}; {} of {} seeds are saved",
+            result.tally.seed_count,
+            result.requested_seeds.count()
+        );
+        return Err(Error::new(error.exit_code, text));
     }
-    if interrupt.claim_if_stopped() {
-        locked(reports).add(&handle.finish(Some(exit::INTERRUPTED)));
+    if interrupt.claim_output_if_stopped() {
+        lock_ignoring_poison(reports).write_result(&handle.finish(Some(exit::INTERRUPTED)));
         return Ok(None);
     }
     let result = handle.finish(None);
-    let code = locked(reports).add(&result);
+    let code = lock_ignoring_poison(reports).write_result(&result);
     Ok(Some((result, code)))
 }
 
 /// The outputs that a sweep's results are written to.
-pub struct Reports {
+pub struct SweepOutputs {
     /// The format of stdout.
-    pub format: Format,
+    pub stdout_format: OutputFormat,
     /// Whether JSON output ends with the summary.
-    pub json_summary: bool,
+    pub prints_json_summary: bool,
     /// The HTML report.
-    pub page: Option<SweepPage>,
+    pub html_report: Option<SweepHtmlReport>,
     /// The files for CI.
-    pub findings: Findings,
+    pub ci_findings: CiReporter,
 }
 
-impl Reports {
+impl SweepOutputs {
     /// Prints the summary and writes the report files. Returns the exit code of the sweep, combined
     /// with that of any write error.
-    fn add(&mut self, result: &SweepResult) -> i32 {
-        progress::clear();
-        result.warning.iter().for_each(|warning| err(warning));
-        let page = self.page.as_mut().map_or(Ok(()), |page| page.add(result));
-        let findings = self.findings.add(result);
-        match self.format {
-            Format::Json if !self.json_summary => {}
-            Format::Json => out(&summary_json(result)),
-            Format::Human => out(&Summary(result).render()),
+    fn write_result(&mut self, result: &SweepResult) -> i32 {
+        progress::clear_progress_line();
+        result.not_reproduced_warning.iter().for_each(|warning| print_stderr(warning));
+        let page = self.html_report.as_mut().map_or(Ok(()), |page| page.add_scenario(result));
+        let findings = self.ci_findings.add_sweep(result);
+        match self.stdout_format {
+            OutputFormat::Json if !self.prints_json_summary => {}
+            OutputFormat::Json => print_stdout(&summary_json(result)),
+            OutputFormat::Human => print_stdout(&SweepSummary(result).render()),
         }
         match page.and(findings) {
             Ok(()) => result.exit_code(),
             Err(error) => {
-                err(&format!("error: {error}\n"));
-                worst([result.exit_code(), error.code])
+                print_stderr(&format!("error: {error}\n"));
+                worst_exit_code([result.exit_code(), error.exit_code])
             }
         }
     }

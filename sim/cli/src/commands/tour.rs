@@ -8,54 +8,58 @@ use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
-use report::progress::Progress;
-use report::terminal::{err, out};
+use report::interrupt::InterruptHandler;
+use report::progress::ProgressLine;
+use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{Format, seed};
+use crate::args::{OutputFormat, parse_seed};
 
 /// The message that is printed after a signal.
-const INTERRUPTED: &str = "\ninterrupted: no results\n";
+const INTERRUPTED_MESSAGE: &str = "\ninterrupted: no results\n";
 
 /// The arguments of `tour`.
 #[derive(Debug, Args)]
-pub struct Tour {
+pub struct TourArgs {
     /// The seed for all runs.
-    #[arg(long, value_parser = seed, default_value_t = reproduce::results::SEED)]
+    #[arg(long, value_parser = parse_seed, default_value_t = reproduce::results::EXAMPLE_SEED)]
     pub seed: u64,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
-impl Default for Tour {
+impl Default for TourArgs {
     /// Returns the arguments that apply when no command is given.
-    fn default() -> Tour {
-        Tour { seed: reproduce::results::SEED, format: Format::Human }
+    fn default() -> TourArgs {
+        TourArgs { seed: reproduce::results::EXAMPLE_SEED, format: OutputFormat::Human }
     }
 }
 
 /// Runs the tour's scenarios and their fixes, and prints the results.
-pub fn tour(session: &Session, args: &Tour) -> Result<i32, Error> {
-    let tour = kernel::tour::Tour::load(session)?;
-    let interrupt = Interrupt::listen()?;
-    interrupt.set_fallback_message(INTERRUPTED);
+pub fn cmd_tour(session: &Session, args: &TourArgs) -> Result<i32, Error> {
+    let tour = kernel::tour::ScenarioTour::load(session)?;
+    let interrupt = InterruptHandler::install()?;
+    interrupt.set_fallback_message(INTERRUPTED_MESSAGE);
     let started = Instant::now();
-    let trace = if args.format == Format::Human { Trace::Short } else { Trace::Off };
-    let mut progress = Progress::of("tour", tour.runs() as u64, "runs");
+    let trace = if args.format == OutputFormat::Human { Trace::Short } else { Trace::Off };
+    let mut progress = ProgressLine::for_slow_items("tour", tour.run_count() as u64, "runs");
     let mut tick = |done, failed| progress.tick(done, failed);
     let result = tour.run(session, args.seed, trace, &|| interrupt.is_stopped(), &mut tick);
     progress.clear();
     let Some(result) = result? else {
         if interrupt.claim_output() {
-            err(INTERRUPTED);
+            print_stderr(INTERRUPTED_MESSAGE);
         }
         return Ok(exit::INTERRUPTED);
     };
-    err(&format!("{} runs in {:.1} s\n", tour.runs(), started.elapsed().as_secs_f64()));
-    out(&match args.format {
-        Format::Json => report::tour::json(&result),
-        Format::Human => report::tour::text(session, &result),
+    print_stderr(&format!(
+        "{} runs in {:.1} s\n",
+        tour.run_count(),
+        started.elapsed().as_secs_f64()
+    ));
+    print_stdout(&match args.format {
+        OutputFormat::Json => report::tour::render_json(&result),
+        OutputFormat::Human => report::tour::render_text(session, &result),
     });
     Ok(result.exit_code())
 }

@@ -4,35 +4,35 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use host::text::quoted;
+use host::text::shell_quote;
 use kernel::error::Error;
 use kernel::files::check_writable;
 use kernel::outcome::exit;
-use kernel::parallel::jobs;
+use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
-use report::terminal::{Paint, err, out};
-use tune::systems::{self, System};
-use tune::timeouts::{Disruption, TuneConfig, Tuner};
+use report::interrupt::InterruptHandler;
+use report::terminal::{ColourMode, print_stderr, print_stdout};
+use tune::systems::{self, TunableSystem};
+use tune::timeouts::{Disruption, TimeoutTuner, TuneConfig};
 
-use crate::args::machine::{LoadArgs, MachineArgs, time_within};
-use crate::args::{Format, seeds, setting};
+use crate::args::machine::{MachineArgs, WorkloadArgs, parse_bounded_duration};
+use crate::args::{OutputFormat, parse_seed_range, setting};
 
-const INTERRUPTED: &str = "interrupted; run the command again to resume\n";
+const INTERRUPTED_MESSAGE: &str = "interrupted; run the command again to resume\n";
 
 /// The arguments of `tune`.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The default profile is ssd_lan. Exits with 5 if no settings keep the leader stable."
 )]
-pub struct Args {
+pub struct TuneArgs {
     #[command(flatten)]
     pub machine: MachineArgs,
     #[command(flatten)]
-    pub load: LoadArgs,
+    pub load: WorkloadArgs,
     /// The system to recommend settings for: store (built in), etcd, consul, nomad, kraft, tikv.
-    #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::named)]
-    pub system: &'static System,
+    #[arg(long = "for", value_name = "SYSTEM", default_value = "store", value_parser = systems::system_by_name)]
+    pub system: &'static TunableSystem,
     /// Your current settings, as `heartbeat=100ms,election=1s` or with the system's own keys
     /// [default: the system's defaults].
     #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
@@ -43,10 +43,10 @@ pub struct Args {
     #[arg(long, value_name = "FAULT TIME", value_parser = Disruption::parse)]
     pub survive: Vec<Disruption>,
     /// How long to refine the result, 1s to 1h; the first round always completes.
-    #[arg(long, value_name = "TIME", default_value = "55s", value_parser = time_within::<1_000, 3_600_000>)]
+    #[arg(long, value_name = "TIME", default_value = "55s", value_parser = parse_bounded_duration::<1_000, 3_600_000>)]
     pub time: Duration,
     /// Run exactly these seeds with no time limit, for reproducible output.
-    #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with = "time")]
+    #[arg(long, value_name = "A..B", value_parser = parse_seed_range, conflicts_with = "time")]
     pub seeds: Option<Range<u64>>,
     /// The number of worker processes [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -60,41 +60,41 @@ pub struct Args {
     pub report: Option<PathBuf>,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
-    pub format: Format,
+    pub format: OutputFormat,
 }
 
 /// Searches for heartbeat and election timeout settings, and prints the result.
-pub fn tune(session: &Session, args: &Args) -> Result<i32, Error> {
+pub fn cmd_tune(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = TuneConfig {
         machine: args.machine.spec(),
         load: args.load.into(),
         system: args.system,
-        now: args.now.clone(),
-        survive: args.survive.clone(),
-        time: args.time,
+        current_settings: args.now.clone(),
+        user_disruptions: args.survive.clone(),
+        time_budget: args.time,
         seeds: args.seeds.clone(),
-        jobs: jobs(args.jobs),
-        directory: args.out.clone(),
+        jobs: jobs_or_cpu_count(args.jobs),
+        parent_dir: args.out.clone(),
     };
-    let tuner = Tuner::new(session, config)?;
-    let interrupt = Interrupt::listen()?;
-    interrupt.set_fallback_message(INTERRUPTED);
+    let tuner = TimeoutTuner::new(session, config)?;
+    let interrupt = InterruptHandler::install()?;
+    interrupt.set_fallback_message(INTERRUPTED_MESSAGE);
     let result = tuner.run(&|| interrupt.is_stopped())?;
-    let interrupted = interrupt.claim_if_stopped();
+    let interrupted = interrupt.claim_output_if_stopped();
     if interrupted {
-        err(INTERRUPTED);
+        print_stderr(INTERRUPTED_MESSAGE);
     }
     let Some(result) = result else { return Ok(exit::INTERRUPTED) };
     let command_line: Vec<String> =
-        std::env::args_os().skip(1).map(|word| quoted(&word.to_string_lossy())).collect();
-    let layout = result.layout(&command_line.join(" "));
+        std::env::args_os().skip(1).map(|word| shell_quote(&word.to_string_lossy())).collect();
+    let layout = result.report_layout(&command_line.join(" "));
     if let Some(path) = &args.report {
-        layout.write(path)?;
+        layout.write_html(path)?;
     }
-    out(&match args.format {
-        Format::Human => layout.text(Paint::stdout()),
-        Format::Json => result.json(),
+    print_stdout(&match args.format {
+        OutputFormat::Human => layout.render_text(ColourMode::for_stdout()),
+        OutputFormat::Json => result.to_json(),
     });
     Ok(if interrupted { exit::INTERRUPTED } else { result.exit_code() })
 }

@@ -3,13 +3,13 @@
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
-use report::terminal::{err, out};
-use reproduce::results::{self, Config, Totals};
+use report::interrupt::InterruptHandler;
+use report::terminal::{print_stderr, print_stdout};
+use reproduce::results::{self, UpdateResultsConfig, UpdateResultsTotals};
 
 /// The arguments of `update-results`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct UpdateResultsArgs {
     /// The scenarios and reports to regenerate [default: everything except the full report tables
     /// and long studies].
     pub names: Vec<String>,
@@ -20,18 +20,27 @@ pub struct Args {
 }
 
 /// Writes or checks the pages, and prints what changed.
-pub fn update_results(session: &Session, args: &Args) -> Result<i32, Error> {
-    let config = Config { names: args.names.clone(), check: args.check };
-    let interrupt = Interrupt::listen()?;
+pub fn cmd_update_results(session: &Session, args: &UpdateResultsArgs) -> Result<i32, Error> {
+    let config =
+        UpdateResultsConfig { selected_names: args.names.clone(), is_check_only: args.check };
+    let interrupt = InterruptHandler::install()?;
     interrupt.set_fallback(|| std::process::exit(exit::INTERRUPTED));
-    let totals =
-        results::update(session, &config, &interrupt, &mut |change| out(&format!("{change}\n")))?;
-    let Some(Totals { pages, differing, failing }) = totals else { return Ok(exit::INTERRUPTED) };
+    let totals = results::update_results(session, &config, &interrupt, &mut |change| {
+        print_stdout(&format!("{change}\n"))
+    })?;
+    let Some(UpdateResultsTotals { generated_pages, outdated_files, failing_scenarios }) = totals
+    else {
+        return Ok(exit::INTERRUPTED);
+    };
     let action = if args.check { "out of date" } else { "written" };
-    err(&format!(
+    print_stderr(&format!(
         "{} generated (excluding studies); {} {action} in total\n",
-        host::human::counted(pages, "pages"),
-        host::human::counted(differing, "files")
+        host::human::format_count(generated_pages, "pages"),
+        host::human::format_count(outdated_files, "files")
     ));
-    Ok(if failing > 0 || (args.check && differing > 0) { exit::SAFETY } else { exit::OK })
+    Ok(if failing_scenarios > 0 || (args.check && outdated_files > 0) {
+        exit::SAFETY
+    } else {
+        exit::OK
+    })
 }

@@ -6,28 +6,34 @@ use clap::Args;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
-use report::terminal::out;
+use report::terminal::print_stdout;
 
-use crate::args::{ChangeArgs, seed, seeds};
+use crate::args::{RunChangeArgs, parse_seed, parse_seed_range};
 
 /// The arguments of `witness`.
 #[derive(Debug, Args)]
-pub struct Witness {
+pub struct WitnessArgs {
     /// A scenario name, or the path of a .toml file.
     pub scenario: String,
     /// The seed.
-    #[arg(long, value_parser = seed)]
+    #[arg(long, value_parser = parse_seed)]
     pub seed: u64,
     /// Also print the text of the digest entries in this index range.
-    #[arg(long, value_parser = seeds)]
+    #[arg(long, value_parser = parse_seed_range)]
     pub window: Option<Range<u64>>,
     #[command(flatten)]
-    pub changes: ChangeArgs,
+    pub changes: RunChangeArgs,
 }
 
 /// Runs the seed and prints the result for the parent process.
-pub fn witness(session: &Session, args: &Witness) -> Result<i32, Error> {
+pub fn cmd_witness(session: &Session, args: &WitnessArgs) -> Result<i32, Error> {
     let window = args.window.clone().unwrap_or(0..0);
-    out(&kernel::verify::witness(session, &args.scenario, args.seed, &args.changes, window)?);
+    print_stdout(&kernel::verify::run_perturbed_child(
+        session,
+        &args.scenario,
+        args.seed,
+        &args.changes,
+        window,
+    )?);
     Ok(exit::OK)
 }

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use host::{Class, Style};
-use kernel::event::OpEnd;
+use host::{DeliveryMode, IoClass};
+use kernel::event::OpOutcome;
 use kernel::registry::{Definition, workload};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use madsim::rand::{Rng, thread_rng};
 use tokio::time::{Duration, sleep, timeout};
 
@@ -15,7 +15,7 @@ use crate::message::Record;
 
 host::settings! {
     /// The parameters of `shard_put`.
-    pub struct Params {
+    pub struct ShardPutParams {
         /// The number of concurrent clients.
         clients: u64 = "6", "1..1000";
         /// The number of puts per client.
@@ -30,20 +30,20 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Returns the registry entry of the `shard_put` workload.
 pub fn registry_entry() -> Definition<Arc<dyn Workload>> {
     let about = "Clients write numbers to random keys and read them back at the end.";
-    workload("shard_put", about, |params: Params| Ok(params))
+    workload("shard_put", about, |params: ShardPutParams| Ok(params))
 }
 
-impl Workload for Params {
+impl Workload for ShardPutParams {
     fn clients(&self) -> u64 {
         self.clients
     }
 
-    fn start(&self) -> Arc<dyn Load> {
+    fn start(&self) -> Arc<dyn WorkloadRun> {
         Arc::new(self.clone())
     }
 }
 
-impl Load for Params {
+impl WorkloadRun for ShardPutParams {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             for op in (0..self.puts).filter(|op| !client.skips(*op)) {
@@ -51,10 +51,10 @@ impl Load for Params {
                 // the others.
                 let key = client.host.rng("key", op).below(self.keys);
                 let value = (client.number + 1) << 32 | op;
-                client.invoked(op, "put", &format!("k{key}"), value);
-                match call(&client, Record { key, version: 0, value }).await {
-                    Some(record) => client.returned(op, OpEnd::Ok, record.version, value),
-                    None => client.returned(op, OpEnd::Unknown, 0, value),
+                client.record_invocation(op, "put", &format!("k{key}"), value);
+                match call_shard(&client, Record { key, version: 0, value }).await {
+                    Some(record) => client.record_return(op, OpOutcome::Ok, record.version, value),
+                    None => client.record_return(op, OpOutcome::Unknown, 0, value),
                 }
                 let pause = Duration::from_millis(thread_rng().gen_range(5..40));
                 sleep(pause).await;
@@ -66,10 +66,12 @@ impl Load for Params {
         Box::pin(async move {
             for key in (client.index..self.keys).step_by(self.clients as usize) {
                 let name = format!("k{key}");
-                match get(&client, key).await {
-                    Some(Record { version: 0, .. }) => client.read_back(&name, None),
-                    Some(record) => client.read_back(&name, Some((record.version, record.value))),
-                    None => client.read_back_failed(&name),
+                match get_with_retries(&client, key).await {
+                    Some(Record { version: 0, .. }) => client.record_read_back(&name, None),
+                    Some(record) => {
+                        client.record_read_back(&name, Some((record.version, record.value)))
+                    }
+                    None => client.record_failed_read_back(&name),
                 }
             }
         })
@@ -77,9 +79,9 @@ impl Load for Params {
 }
 
 /// Reads a key, and retries while its shard may still be booting.
-async fn get(client: &Client, key: u64) -> Option<Record> {
+async fn get_with_retries(client: &Client, key: u64) -> Option<Record> {
     for _ in 0..20 {
-        if let Some(record) = call(client, Record { key, ..Record::default() }).await {
+        if let Some(record) = call_shard(client, Record { key, ..Record::default() }).await {
             return Some(record);
         }
         sleep(Duration::from_millis(50)).await;
@@ -88,13 +90,14 @@ async fn get(client: &Client, key: u64) -> Option<Record> {
 }
 
 /// Sends a request to the shard that owns its key. Returns `None` if no reply arrives in time.
-async fn call(client: &Client, request: Record) -> Option<Record> {
+async fn call_shard(client: &Client, request: Record) -> Option<Record> {
     let shards = &client.members.all;
     let addr = &shards[request.key as usize % shards.len()].client_addr;
     let exchange = async {
-        let conn = client.host.net().dial(addr, REQUEST_TIMEOUT, Style::Stream).await.ok()?;
+        let conn =
+            client.host.net().dial(addr, REQUEST_TIMEOUT, DeliveryMode::Stream).await.ok()?;
         let (mut tx, mut rx) = conn.split();
-        tx.send(Class("request"), request.encode().into()).await.ok()?;
+        tx.send(IoClass("request"), request.encode().into()).await.ok()?;
         Record::decode(&rx.recv().await.ok()??.to_bytes())
     };
     timeout(REQUEST_TIMEOUT, exchange).await.ok()?

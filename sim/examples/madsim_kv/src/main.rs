@@ -17,15 +17,15 @@ use std::process::ExitCode;
 use kernel::registry::{NoParams, Registry, node};
 
 /// The built-in checks that apply to any key-value store.
-const CHECKS: [&str; 2] = ["acked_durable", "latency"];
+const KV_CHECKS: [&str; 2] = ["acked_durable", "latency"];
 
 fn main() -> ExitCode {
     let about = "One shard of a key-value store with group commit, written for madsim-tokio.";
-    let run = |host, _: NoParams, members| node::run(host, members);
-    let mut checks = checks::words();
-    checks.retain(|check| CHECKS.contains(&check.word));
+    let run = |host, _: NoParams, members| node::run_shard(host, members);
+    let mut checks = checks::definitions();
+    checks.retain(|check| KV_CHECKS.contains(&check.word));
     let registry = Registry {
-        nodes: vec![node("shard", about, node::PLANTS, &[], |_| Ok(()), run)],
+        nodes: vec![node("shard", about, node::INJECTED_BUGS, &[], |_| Ok(()), run)],
         workloads: vec![client::registry_entry()],
         faults: faults::words(),
         checks,

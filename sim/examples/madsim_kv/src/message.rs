@@ -13,7 +13,7 @@ pub struct Record {
 impl Record {
     /// The size of an encoded record. It divides the sector size, so a power loss cannot tear a
     /// record.
-    pub const SIZE: usize = 32;
+    pub const ENCODED_LEN: usize = 32;
 
     pub fn encode(self) -> Vec<u8> {
         [self.key, self.version, self.value, 0].map(u64::to_le_bytes).concat()

@@ -7,36 +7,36 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use host::{Class, Conn, File, Host, Members, OpenMode, Plant};
+use host::{Conn, File, Host, InjectedBug, IoClass, Members, OpenMode};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Duration, sleep};
 
 use crate::message::Record;
 
 /// The bugs that `--plant` can inject.
-pub const PLANTS: &[(&str, &str)] =
+pub const INJECTED_BUGS: &[(&str, &str)] =
     &[("ack_before_fsync", "a put is acknowledged before its fsync")];
 
 /// How long the writer waits for more requests after the first.
-const LINGER: Duration = Duration::from_millis(2);
-const LOG: Class = Class("log");
+const GROUP_COMMIT_LINGER: Duration = Duration::from_millis(2);
+const LOG_IO_CLASS: IoClass = IoClass("log");
 
 /// A request, and the channel on which the writer returns the key's record.
-type Job = (Record, oneshot::Sender<Record>);
+type WriterRequest = (Record, oneshot::Sender<Record>);
 
 /// Runs a shard. It is called at boot, and again after every crash.
-pub async fn run(host: Host, members: Members) -> io::Result<()> {
-    let (log, table) = recover(&host).await?;
+pub async fn run_shard(host: Host, members: Members) -> io::Result<()> {
+    let (log, table) = recover_log(&host).await?;
     let (jobs, queue) = mpsc::channel(64);
     let (durable, progress) = watch::channel(last_version(&table));
-    let ack_early = host.planted(Plant("ack_before_fsync"));
-    let mut writer = tokio::spawn(write(log, table, queue, durable, ack_early));
+    let ack_early = host.is_bug_enabled(InjectedBug("ack_before_fsync"));
+    let mut writer = tokio::spawn(run_group_commit(log, table, queue, durable, ack_early));
 
     let me = members.get(members.me).expect("a node is a member");
     let listener = host.net().listen(&me.client_addr).await?;
     loop {
         tokio::select! {
-            conn = listener.accept() => drop(tokio::spawn(serve(conn?, jobs.clone(), progress.clone()))),
+            conn = listener.accept() => drop(tokio::spawn(serve_connection(conn?, jobs.clone(), progress.clone()))),
             result = &mut writer => return result?,
             () = host.stopping() => return Ok(()),
         }
@@ -44,13 +44,13 @@ pub async fn run(host: Host, members: Members) -> io::Result<()> {
 }
 
 /// Opens the log and replays it.
-async fn recover(host: &Host) -> io::Result<(File, BTreeMap<u64, Record>)> {
+async fn recover_log(host: &Host) -> io::Result<(File, BTreeMap<u64, Record>)> {
     let log = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
     let contents = log.read_at(0, log.len().await?).await?;
-    log.make_durable(LOG, 0, &contents).await?;
+    log.make_durable(LOG_IO_CLASS, 0, &contents).await?;
     let bytes = contents.to_bytes();
-    let records = bytes.chunks(Record::SIZE).filter_map(Record::decode);
+    let records = bytes.chunks(Record::ENCODED_LEN).filter_map(Record::decode);
     Ok((log, records.map(|record| (record.key, record)).collect()))
 }
 
@@ -59,9 +59,9 @@ fn last_version(table: &BTreeMap<u64, Record>) -> u64 {
 }
 
 /// Serves the requests on one connection until it closes.
-async fn serve(
+async fn serve_connection(
     conn: Conn,
-    jobs: mpsc::Sender<Job>,
+    jobs: mpsc::Sender<WriterRequest>,
     mut durable: watch::Receiver<u64>,
 ) -> Option<()> {
     let (mut tx, mut rx) = conn.split();
@@ -71,21 +71,21 @@ async fn serve(
         jobs.send((request, reply)).await.ok()?;
         let record = record.await.ok()?;
         durable.wait_for(|version| *version >= record.version).await.ok()?;
-        tx.send(Class("reply"), record.encode().into()).await.ok()?;
+        tx.send(IoClass("reply"), record.encode().into()).await.ok()?;
     }
 }
 
 /// Runs the group commit loop.
-async fn write(
+async fn run_group_commit(
     log: File,
     mut table: BTreeMap<u64, Record>,
-    mut queue: mpsc::Receiver<Job>,
+    mut queue: mpsc::Receiver<WriterRequest>,
     durable: watch::Sender<u64>,
     ack_early: bool,
 ) -> io::Result<()> {
     let mut version = last_version(&table);
     while let Some(first) = queue.recv().await {
-        sleep(LINGER).await;
+        sleep(GROUP_COMMIT_LINGER).await;
         let others = std::iter::from_fn(|| queue.try_recv().ok());
         let mut batch = Vec::new();
         for (request, reply) in std::iter::once(first).chain(others) {
@@ -101,11 +101,11 @@ async fn write(
         if batch.is_empty() {
             continue;
         }
-        log.append(LOG, batch.into()).await?;
+        log.append(LOG_IO_CLASS, batch.into()).await?;
         if ack_early {
             durable.send_replace(version);
         }
-        log.sync(LOG).await?;
+        log.sync(LOG_IO_CLASS).await?;
         durable.send_replace(version);
     }
     Ok(())

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Runs the example with the arguments in `line`. Returns its exit code and its lines of JSON
 /// output.
-fn madsim_kv(line: &str) -> (Option<i32>, Vec<Value>) {
+fn run_example_json(line: &str) -> (Option<i32>, Vec<Value>) {
     let output = Command::new(env!("CARGO_BIN_EXE_madsim-kv"))
         .args(line.split_whitespace())
         .args(["--format", "json"])
@@ -20,7 +20,7 @@ fn madsim_kv(line: &str) -> (Option<i32>, Vec<Value>) {
 
 #[test]
 fn no_put_is_lost_under_crashes_and_pauses() {
-    let (code, lines) = madsim_kv("sweep shard_swarm --seeds 0..100");
+    let (code, lines) = run_example_json("sweep shard_swarm --seeds 0..100");
     let summary = &lines.last().unwrap()["summary"];
     assert_eq!((code, &summary["seeds"]), (Some(0), &100.into()), "{summary}");
     for kind in ["crash", "pause", "power_loss", "stop"] {
@@ -32,13 +32,14 @@ fn no_put_is_lost_under_crashes_and_pauses() {
 
 #[test]
 fn runs_are_deterministic() {
-    let (code, lines) = madsim_kv("verify shard_swarm --seeds 0..20");
+    let (code, lines) = run_example_json("verify shard_swarm --seeds 0..20");
     assert_eq!(code, Some(0), "{lines:?}");
 }
 
 #[test]
 fn an_early_acknowledgement_is_caught() {
-    let (code, lines) = madsim_kv("sweep shard_swarm --seeds 0..40 --plant ack_before_fsync");
+    let (code, lines) =
+        run_example_json("sweep shard_swarm --seeds 0..40 --plant ack_before_fsync");
     assert_eq!(code, Some(1));
     assert_eq!(lines.last().unwrap()["summary"]["kinds"][0]["check"], "acked_durable");
 }

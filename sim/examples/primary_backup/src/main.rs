@@ -14,12 +14,12 @@ mod pair_put;
 
 use std::process::ExitCode;
 
-use kernel::registry::{Builtin, Registry, node};
+use kernel::registry::{EmbeddedFile, Registry, node};
 
 /// The built-in checks that apply to any key-value store.
-const CHECKS: [&str; 2] = ["acked_durable", "latency"];
+const KV_CHECKS: [&str; 2] = ["acked_durable", "latency"];
 
-const SCENARIOS: &[Builtin] = &[
+const BUILTIN_SCENARIOS: &[EmbeddedFile] = &[
     ("partition_splits_pair", include_str!("../scenarios/partition_splits_pair.toml")),
     ("partition_halts_pair", include_str!("../scenarios/partition_halts_pair.toml")),
     ("pair_swarm", include_str!("../scenarios/pair_swarm.toml")),
@@ -27,8 +27,8 @@ const SCENARIOS: &[Builtin] = &[
 
 fn main() -> ExitCode {
     let about = "A key-value store with a primary, and a backup that takes over after a timeout.";
-    let mut checks = checks::words();
-    checks.retain(|check| CHECKS.contains(&check.word));
+    let mut checks = checks::definitions();
+    checks.retain(|check| KV_CHECKS.contains(&check.word));
     checks.push(one_primary::registry_entry());
     let registry = Registry {
         nodes: vec![node(
@@ -36,13 +36,13 @@ fn main() -> ExitCode {
             about,
             &[],
             &[node::PairEvent::WORDS],
-            node::Config::validate,
-            node::run,
+            node::PairNodeConfig::validate,
+            node::run_node,
         )],
         workloads: vec![pair_put::registry_entry()],
         faults: faults::words(),
         checks,
-        scenarios: SCENARIOS.to_vec(),
+        scenarios: BUILTIN_SCENARIOS.to_vec(),
         profiles: vec![("ssd_lan", include_str!("../../../profiles/ssd_lan.toml"))],
         measures: checks::measures(),
         home: "sim/examples/primary_backup",

@@ -17,27 +17,27 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::settings::Word;
+use host::settings::Keyword;
 use host::{
-    Addr, Chunks, Class, Conn, DigestWriter, Event, File, Host, Listener, Members, Mono, OpenMode,
-    Receiver, Role, Sender, Style, Weight,
+    Addr, Chunks, Conn, DeliveryMode, DigestWriter, Event, EventWeight, File, Host, IoClass,
+    Listener, Members, Mono, OpenMode, Receiver, Role, Sender,
 };
 use tokio::sync::Mutex;
 
 host::settings! {
     /// The settings of a node.
-    pub struct Config {
+    pub struct PairNodeConfig {
         /// How often the primary sends new entries, or an empty heartbeat, to the backup.
         heartbeat: Duration = "20ms", "1ms..1h";
         /// How long n1 waits without a message from the primary before it takes over. n2 waits
         /// twice as long.
         takeover: Duration = "200ms", "1ms..1h";
         /// Whether a primary acknowledges puts while its backup is unreachable.
-        alone: Word = "yes", "yes|no";
+        alone: Keyword = "yes", "yes|no";
     }
 }
 
-impl Config {
+impl PairNodeConfig {
     /// Rejects a takeover timeout that is too short for the heartbeat interval.
     pub fn validate(&self) -> Result<(), String> {
         match self.heartbeat * 4 <= self.takeover {
@@ -48,22 +48,22 @@ impl Config {
 }
 
 /// Message types and response codes. A message is a list of `u64`s that starts with one of these,
-/// except for the response to `REPLICATE`.
+/// except for the response to `OP_REPLICATE`.
 pub mod opcode {
     /// `[REPLICATE, view, first index, (view, key, value)..]` -> `[view, log length]`.
-    pub const REPLICATE: u64 = 1;
+    pub const OP_REPLICATE: u64 = 1;
     /// `[PUT, key, value]` -> `[OK, version]`, `[UNKNOWN]` or `[UNAVAILABLE]`.
-    pub const PUT: u64 = 2;
+    pub const OP_PUT: u64 = 2;
     /// `[GET, key]` -> `[OK, version, value]`, `[NOT_FOUND]` or `[UNAVAILABLE]`.
-    pub const GET: u64 = 3;
+    pub const OP_GET: u64 = 3;
     /// The request succeeded.
-    pub const OK: u64 = 4;
+    pub const STATUS_OK: u64 = 4;
     /// The put may or may not take effect.
-    pub const UNKNOWN: u64 = 5;
+    pub const STATUS_UNKNOWN: u64 = 5;
     /// This node cannot serve the request now. The client should try the other node.
-    pub const UNAVAILABLE: u64 = 6;
+    pub const STATUS_UNAVAILABLE: u64 = 6;
     /// The key does not exist.
-    pub const NOT_FOUND: u64 = 7;
+    pub const STATUS_NOT_FOUND: u64 = 7;
 }
 
 /// The events that a node emits for checks, fault triggers and the timeline.
@@ -106,10 +106,10 @@ impl Event for PairEvent {
             PairEvent::Acked { view, index } => facts.num(*view).num(*index),
         };
     }
-    fn weight(&self) -> Weight {
+    fn weight(&self) -> EventWeight {
         match self {
-            PairEvent::Acked { .. } => Weight::Detail,
-            _ => Weight::Story,
+            PairEvent::Acked { .. } => EventWeight::Detail,
+            _ => EventWeight::Story,
         }
     }
     fn role(&self) -> Option<Role> {
@@ -121,41 +121,41 @@ impl Event for PairEvent {
     }
 }
 
-const LOG: Class = Class("log");
-const PEER: Class = Class("ship");
-const CLIENT: Class = Class("client");
+const LOG_IO_CLASS: IoClass = IoClass("log");
+const PEER_IO_CLASS: IoClass = IoClass("ship");
+const CLIENT_IO_CLASS: IoClass = IoClass("client");
 /// The size of a log record: view, key, value, and a checksum that detects torn writes.
 const RECORD_SIZE: u64 = 32;
 /// The reserved key of the entry that a new primary appends at the start of its view.
 const VIEW_START_KEY: u64 = u64::MAX;
 
 /// A log entry: `[view, key, value]`.
-type Entry = [u64; 3];
+type LogEntry = [u64; 3];
 
-struct State {
-    file: File,
-    /// The entries that are durable in `file`.
-    log: Vec<Entry>,
+struct ReplicaState {
+    log_file: File,
+    /// The entries that are durable in `log_file`.
+    log: Vec<LogEntry>,
     /// The highest view that this node has seen.
     view: u64,
     is_primary: bool,
     /// When this node last received a message from the primary.
-    last_contact: Mono,
+    last_primary_contact: Mono,
     peer_conn: Option<(Sender, Receiver)>,
     /// The number of entries that the backup has fsynced, or `None` while it is unreachable.
-    replicated: Option<u64>,
+    backup_log_len: Option<u64>,
 }
 
-struct Node {
+struct PairNode {
     host: Host,
-    config: Config,
-    me: u64,
-    peer: Addr,
-    state: Mutex<State>,
+    config: PairNodeConfig,
+    id: u64,
+    peer_addr: Addr,
+    state: Mutex<ReplicaState>,
 }
 
 /// Runs one node of the pair. It is called at boot, and again with the same disk after every crash.
-pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()> {
+pub async fn run_node(host: Host, config: PairNodeConfig, members: Members) -> io::Result<()> {
     let (me, peer) = match &members.all[..] {
         [one, two] if members.me == one.id => (one, two),
         [one, two] if members.me == two.id => (two, one),
@@ -166,53 +166,54 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
             ));
         }
     };
-    let (file, log) = recover(&host).await?;
+    let (log_file, log) = recover_log(&host).await?;
     let view = log.last().map_or(0, |e| e[0]);
-    let last_contact = host.clock().now();
-    let state = State {
-        file,
+    let last_primary_contact = host.clock().now();
+    let state = ReplicaState {
+        log_file,
         log,
         view,
         is_primary: false,
-        last_contact,
+        last_primary_contact,
         peer_conn: None,
-        replicated: None,
+        backup_log_len: None,
     };
     let peers = host.net().listen(&me.peer_addr).await?;
     let clients = host.net().listen(&me.client_addr).await?;
-    let me = me.id;
-    let peer = peer.peer_addr.clone();
+    let id = me.id;
+    let peer_addr = peer.peer_addr.clone();
     let heartbeat = config.heartbeat;
-    let node = Arc::new(Node { host: host.clone(), config, me, peer, state: Mutex::new(state) });
-    host.thread("pair").spawn("from_peer", accept(node.clone(), peers));
-    host.thread("pair").spawn("from_clients", accept(node.clone(), clients));
-    while host.clock().within(heartbeat, host.stopping()).await.is_none() {
+    let node =
+        Arc::new(PairNode { host: host.clone(), config, id, peer_addr, state: Mutex::new(state) });
+    host.thread("pair").spawn("from_peer", accept_connections(node.clone(), peers));
+    host.thread("pair").spawn("from_clients", accept_connections(node.clone(), clients));
+    while host.clock().timeout(heartbeat, host.stopping()).await.is_none() {
         node.tick().await?;
     }
     Ok(())
 }
 
 /// Reads the log up to the first record with a bad checksum, and truncates the file there.
-async fn recover(host: &Host) -> io::Result<(File, Vec<Entry>)> {
+async fn recover_log(host: &Host) -> io::Result<(File, Vec<LogEntry>)> {
     let file = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
-    let numbers = decode(&file.read_at(0, file.len().await?).await?);
+    let numbers = decode_u64s(&file.read_at(0, file.len().await?).await?);
     let valid =
         numbers.chunks_exact(4).map_while(|r| (r[3] == checksum(r)).then_some([r[0], r[1], r[2]]));
-    let log: Vec<Entry> = valid.collect();
+    let log: Vec<LogEntry> = valid.collect();
     file.truncate(log.len() as u64 * RECORD_SIZE).await?;
-    file.sync(LOG).await?;
+    file.sync(LOG_IO_CLASS).await?;
     Ok((file, log))
 }
 
-async fn accept(node: Arc<Node>, listener: Listener) {
+async fn accept_connections(node: Arc<PairNode>, listener: Listener) {
     loop {
         match listener.accept().await {
             Ok(conn) => {
                 let serving = node.clone();
                 node.host.thread("pair").spawn("serve", async move {
                     // Ignore errors: if the connection breaks, the other end reconnects.
-                    let _ = serving.serve(conn).await;
+                    let _ = serving.serve_connection(conn).await;
                 });
             }
             Err(_) => node.host.clock().sleep(node.config.heartbeat).await,
@@ -220,19 +221,19 @@ async fn accept(node: Arc<Node>, listener: Listener) {
     }
 }
 
-impl Node {
-    async fn serve(&self, conn: Conn) -> io::Result<()> {
+impl PairNode {
+    async fn serve_connection(&self, conn: Conn) -> io::Result<()> {
         let (mut tx, mut rx) = conn.split();
         while let Some(message) = rx.recv().await? {
-            let response = match &decode(&message)[..] {
-                [opcode::REPLICATE, view, first, entries @ ..] => {
+            let response = match &decode_u64s(&message)[..] {
+                [opcode::OP_REPLICATE, view, first, entries @ ..] => {
                     self.handle_replicate(*view, *first, entries).await?
                 }
-                [opcode::PUT, key, value] => self.put(*key, *value).await?,
-                [opcode::GET, key] => self.get(*key).await,
+                [opcode::OP_PUT, key, value] => self.put(*key, *value).await?,
+                [opcode::OP_GET, key] => self.get(*key).await,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             };
-            tx.send(CLIENT, encode(&response)).await?;
+            tx.send(CLIENT_IO_CLASS, encode_u64s(&response)).await?;
         }
         Ok(())
     }
@@ -241,31 +242,31 @@ impl Node {
     async fn put(&self, key: u64, value: u64) -> io::Result<Vec<u64>> {
         let mut state = self.state.lock().await;
         let alone = self.config.alone.0 == "yes";
-        if !state.is_primary || (state.replicated.is_none() && !alone) {
-            return Ok(vec![opcode::UNAVAILABLE]);
+        if !state.is_primary || (state.backup_log_len.is_none() && !alone) {
+            return Ok(vec![opcode::STATUS_UNAVAILABLE]);
         }
         let view = state.view;
-        self.append(&mut state, &[[view, key, value]]).await?;
+        self.append_entries(&mut state, &[[view, key, value]]).await?;
         let index = state.log.len() as u64;
-        if state.replicated.is_some() {
+        if state.backup_log_len.is_some() {
             self.replicate(&mut state).await;
         }
         if state.is_primary
-            && (state.replicated == Some(index) || (state.replicated.is_none() && alone))
+            && (state.backup_log_len == Some(index) || (state.backup_log_len.is_none() && alone))
         {
             self.host.emit(PairEvent::Acked { view, index });
-            return Ok(vec![opcode::OK, index]);
+            return Ok(vec![opcode::STATUS_OK, index]);
         }
-        Ok(vec![opcode::UNKNOWN])
+        Ok(vec![opcode::STATUS_UNKNOWN])
     }
 
     async fn get(&self, key: u64) -> Vec<u64> {
         let state = self.state.lock().await;
         let newest = state.log.iter().rposition(|e| e[1] == key);
         match newest {
-            _ if !state.is_primary => vec![opcode::UNAVAILABLE],
-            Some(position) => vec![opcode::OK, position as u64 + 1, state.log[position][2]],
-            None => vec![opcode::NOT_FOUND],
+            _ if !state.is_primary => vec![opcode::STATUS_UNAVAILABLE],
+            Some(position) => vec![opcode::STATUS_OK, position as u64 + 1, state.log[position][2]],
+            None => vec![opcode::STATUS_NOT_FOUND],
         }
     }
 
@@ -273,13 +274,13 @@ impl Node {
     /// primary replicates its log.
     async fn tick(&self) -> io::Result<()> {
         let mut state = self.state.lock().await;
-        let since_contact = self.host.clock().now().since(state.last_contact);
-        if !state.is_primary && since_contact > self.config.takeover * self.me as u32 {
+        let since_contact = self.host.clock().now().since(state.last_primary_contact);
+        if !state.is_primary && since_contact > self.config.takeover * self.id as u32 {
             // n1 leads the odd views, n2 the even ones.
-            state.view += if (state.view + 1) % 2 == self.me % 2 { 1 } else { 2 };
-            (state.is_primary, state.peer_conn, state.replicated) = (true, None, None);
+            state.view += if (state.view + 1) % 2 == self.id % 2 { 1 } else { 2 };
+            (state.is_primary, state.peer_conn, state.backup_log_len) = (true, None, None);
             let view = state.view;
-            self.append(&mut state, &[[view, VIEW_START_KEY, 0]]).await?;
+            self.append_entries(&mut state, &[[view, VIEW_START_KEY, 0]]).await?;
             self.host.emit(PairEvent::Primary { view });
         }
         if state.is_primary {
@@ -289,51 +290,56 @@ impl Node {
     }
 
     /// Sends the backup its missing entries, until it is up to date or stops responding.
-    async fn replicate(&self, state: &mut State) {
+    async fn replicate(&self, state: &mut ReplicaState) {
         loop {
-            let first = state.replicated.unwrap_or(0);
-            let mut message = vec![opcode::REPLICATE, state.view, first + 1];
+            let first = state.backup_log_len.unwrap_or(0);
+            let mut message = vec![opcode::OP_REPLICATE, state.view, first + 1];
             message.extend(state.log[first as usize..].as_flattened());
             let timeout = self.config.takeover / 2;
-            match self.host.clock().within(timeout, self.call_backup(state, &message)).await {
+            match self.host.clock().timeout(timeout, self.call_backup(state, &message)).await {
                 Some(Ok((view, _))) if view > state.view => return self.step_down(state, view),
-                Some(Ok((_, backup_len))) => state.replicated = Some(backup_len),
+                Some(Ok((_, backup_len))) => state.backup_log_len = Some(backup_len),
                 _ => {
-                    (state.peer_conn, state.replicated) = (None, None);
+                    (state.peer_conn, state.backup_log_len) = (None, None);
                     return;
                 }
             }
-            if state.replicated == Some(state.log.len() as u64) {
+            if state.backup_log_len == Some(state.log.len() as u64) {
                 return;
             }
         }
     }
 
-    async fn call_backup(&self, state: &mut State, message: &[u64]) -> io::Result<(u64, u64)> {
+    async fn call_backup(
+        &self,
+        state: &mut ReplicaState,
+        message: &[u64],
+    ) -> io::Result<(u64, u64)> {
         let (mut tx, mut rx) = match state.peer_conn.take() {
             Some(conn) => conn,
             None => {
                 let timeout = self.config.takeover / 2;
-                self.host.net().dial(&self.peer, timeout, Style::Stream).await?.split()
+                self.host.net().dial(&self.peer_addr, timeout, DeliveryMode::Stream).await?.split()
             }
         };
-        tx.send(PEER, encode(message)).await?;
+        tx.send(PEER_IO_CLASS, encode_u64s(message)).await?;
         let response = rx.recv().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         state.peer_conn = Some((tx, rx));
-        match decode(&response)[..] {
+        match decode_u64s(&response)[..] {
             [view, backup_len] if backup_len <= state.log.len() as u64 => Ok((view, backup_len)),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
 
-    fn step_down(&self, state: &mut State, view: u64) {
+    fn step_down(&self, state: &mut ReplicaState, view: u64) {
         if state.is_primary || view > state.view {
             self.host.emit(PairEvent::Backup { view });
         }
-        (state.is_primary, state.view, state.last_contact) = (false, view, self.host.clock().now());
+        (state.is_primary, state.view, state.last_primary_contact) =
+            (false, view, self.host.clock().now());
     }
 
-    /// Handles a `REPLICATE` message on the backup. If the local log ends in a different view, the
+    /// Handles a `OP_REPLICATE` message on the backup. If the local log ends in a different view, the
     /// primary's log replaces all of it.
     async fn handle_replicate(
         &self,
@@ -353,31 +359,35 @@ impl Node {
             Some(0) if !same_view => self.replace_log(&mut state, entries).await?,
             Some(prev_index) if same_view && prev_index <= log_len => {
                 let duplicates = ((log_len - prev_index) as usize).min(entries.len());
-                self.append(&mut state, &entries[duplicates..]).await?;
+                self.append_entries(&mut state, &entries[duplicates..]).await?;
             }
             _ => return Ok(vec![view, if same_view { log_len } else { 0 }]),
         }
         Ok(vec![view, state.log.len() as u64])
     }
 
-    async fn append(&self, state: &mut State, entries: &[Entry]) -> io::Result<()> {
+    async fn append_entries(
+        &self,
+        state: &mut ReplicaState,
+        entries: &[LogEntry],
+    ) -> io::Result<()> {
         if !entries.is_empty() {
-            state.file.append(LOG, encode_records(entries)).await?;
-            state.file.sync(LOG).await?;
+            state.log_file.append(LOG_IO_CLASS, encode_records(entries)).await?;
+            state.log_file.sync(LOG_IO_CLASS).await?;
             state.log.extend(entries);
         }
         Ok(())
     }
 
     /// Atomically replaces the log with `entries`.
-    async fn replace_log(&self, state: &mut State, entries: &[Entry]) -> io::Result<()> {
+    async fn replace_log(&self, state: &mut ReplicaState, entries: &[LogEntry]) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open("log.new", OpenMode::Fresh).await?;
-        file.append(LOG, encode_records(entries)).await?;
-        file.sync(LOG).await?;
+        file.append(LOG_IO_CLASS, encode_records(entries)).await?;
+        file.sync(LOG_IO_CLASS).await?;
         disk.rename("log.new", "log").await?;
         disk.sync_dir().await?;
-        (state.file, state.log) = (file, entries.to_vec());
+        (state.log_file, state.log) = (file, entries.to_vec());
         Ok(())
     }
 }
@@ -386,18 +396,18 @@ fn checksum(record: &[u64]) -> u64 {
     record[..3].iter().fold(0x5bd1_e995, |sum, n| (sum ^ n).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-fn encode_records(entries: &[Entry]) -> Chunks {
+fn encode_records(entries: &[LogEntry]) -> Chunks {
     let fields: Vec<u64> = entries.iter().flat_map(|e| [e[0], e[1], e[2], checksum(e)]).collect();
-    encode(&fields)
+    encode_u64s(&fields)
 }
 
 /// Encodes integers as little-endian bytes.
-pub fn encode(numbers: &[u64]) -> Chunks {
+pub fn encode_u64s(numbers: &[u64]) -> Chunks {
     numbers.iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<u8>>().into()
 }
 
 /// Decodes little-endian integers, ignoring any trailing bytes.
-pub fn decode(bytes: &Chunks) -> Vec<u64> {
+pub fn decode_u64s(bytes: &Chunks) -> Vec<u64> {
     let flat = bytes.to_bytes();
     let (words, _) = flat.as_chunks::<8>();
     words.iter().map(|w| u64::from_le_bytes(*w)).collect()
@@ -409,7 +419,7 @@ mod tests {
 
     #[test]
     fn torn_record_fails_its_checksum() {
-        let whole = decode(&encode_records(&[[1, VIEW_START_KEY, 0], [1, 7, 9]]));
+        let whole = decode_u64s(&encode_records(&[[1, VIEW_START_KEY, 0], [1, 7, 9]]));
         let count_valid = |words: &[u64]| {
             words.chunks_exact(4).map_while(|r| (r[3] == checksum(r)).then_some(())).count()
         };
@@ -422,7 +432,7 @@ mod tests {
 
     #[test]
     fn takeover_must_be_at_least_four_heartbeats() {
-        let mut config = Config::default();
+        let mut config = PairNodeConfig::default();
         assert!(config.validate().is_ok());
         config.takeover = config.heartbeat * 3;
         assert!(config.validate().is_err());

@@ -4,7 +4,7 @@
 //!
 //! Not checked: reads from a stale primary.
 
-use kernel::check::{Check, Fact, Finding, View};
+use kernel::check::{Check, CheckView, Finding, ObservedEvent};
 use kernel::registry::{CheckDefinition, Claim};
 
 use crate::node::PairEvent;
@@ -16,7 +16,7 @@ pub fn registry_entry() -> CheckDefinition {
         about: "once a put is acknowledged in a view, no put is acknowledged in an earlier view",
         claim: Claim::Always,
         make: |argument| match argument {
-            None => Ok(Box::new(OnePrimary::default())),
+            None => Ok(Box::new(OnePrimaryCheck::default())),
             Some(_) => Err("`one_primary` takes no argument".into()),
         },
     }
@@ -24,24 +24,24 @@ pub fn registry_entry() -> CheckDefinition {
 
 /// The highest view in which a put was acknowledged, and the host that acknowledged it.
 #[derive(Default)]
-struct OnePrimary {
-    view: u64,
-    host: usize,
+struct OnePrimaryCheck {
+    highest_acked_view: u64,
+    acking_host: usize,
 }
 
-impl Check for OnePrimary {
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+impl Check for OnePrimaryCheck {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(PairEvent::Acked { view: acked_view, index }) = fact.get() else { return Ok(()) };
-        if *acked_view < self.view {
-            let old = view.name(fact.host);
-            let new = view.name(self.host);
+        if *acked_view < self.highest_acked_view {
+            let old = view.host_name(fact.host);
+            let new = view.host_name(self.acking_host);
             let text = format!(
                 "{old} acknowledged {index} in view {acked_view}; {new} has acknowledged in view {} already",
-                self.view
+                self.highest_acked_view
             );
-            return Err(Finding { hosts: vec![fact.host, self.host], text });
+            return Err(Finding { hosts: vec![fact.host, self.acking_host], text });
         }
-        (self.view, self.host) = (*acked_view, fact.host);
+        (self.highest_acked_view, self.acking_host) = (*acked_view, fact.host);
         Ok(())
     }
 }

@@ -25,18 +25,18 @@ mod seeds;
 mod update;
 
 /// The command prefix that the manual and the program's output use.
-const PROGRAM: &str = "cargo run --release -p primary-backup -- ";
+const COMMAND_PREFIX: &str = "cargo run --release -p primary-backup -- ";
 
-fn home() -> &'static Path {
+fn crate_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn root() -> PathBuf {
-    home().join("../../..")
+fn repo_root() -> PathBuf {
+    crate_dir().join("../../..")
 }
 
 /// Returns the path of a scratch directory that does not exist yet.
-fn scratch(name: &str) -> PathBuf {
+fn scratch_dir(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("pair-{name}"));
     if dir.exists() {
         fs::remove_dir_all(&dir).expect("the scratch directory can be removed");
@@ -51,19 +51,20 @@ fn run_example(dir: &Path, line: &str) -> Output {
     command.output().expect("the program was built with the tests")
 }
 
-fn stdout(output: &Output) -> String {
+fn stdout_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-fn json(line: &str) -> Value {
-    let output = run_example(&root(), &format!("{line} --format json"));
-    let text = stdout(&output);
+fn run_example_json(line: &str) -> Value {
+    let output = run_example(&repo_root(), &format!("{line} --format json"));
+    let text = stdout_text(&output);
     serde_json::from_str(text.trim()).unwrap_or_else(|e| panic!("{line}: {e}: {output:?}"))
 }
 
 #[test]
 fn some_seed_has_split_brain_and_the_setting_fixes_it() {
-    let run = |seed: u64, set: &str| json(&format!("run pair_swarm --seed {seed} {set}"));
+    let run =
+        |seed: u64, set: &str| run_example_json(&format!("run pair_swarm --seed {seed} {set}"));
     let acks = |run: &Value| run["measures"]["acks"].as_f64().unwrap();
     let fired = |run: &Value| -> Vec<Value> {
         let faults = run["faults"].as_array().unwrap().iter().filter(|fault| fault["fired"] != 0);
@@ -71,7 +72,7 @@ fn some_seed_has_split_brain_and_the_setting_fixes_it() {
     };
     // The manual describes a single partition. With the fix, the same partition must occur, and
     // puts must still succeed.
-    let seed = seeds::find("split_brain", 0..1000, |seed| {
+    let seed = seeds::seed_with_property("split_brain", 0..1000, |seed| {
         let failing = run(seed, "");
         if failing["verdict"] != "fail"
             || fired(&failing) != [serde_json::json!(["network_partition", 1])]
@@ -85,15 +86,15 @@ fn some_seed_has_split_brain_and_the_setting_fixes_it() {
     let failing = run(seed, "");
     assert_eq!(failing["class"], "safety", "{failing}");
     assert_eq!(failing["violations"][0]["check"], "one_primary", "{failing}");
-    seeds::check_quotes("run pair_swarm --seed {}", seed);
+    seeds::assert_seed_mentions("run pair_swarm --seed {}", seed);
 }
 
 #[test]
 fn sweep_fails_without_the_fix_and_passes_with_it() {
     let sweep = |set: &str| {
-        let dir = scratch(if set.is_empty() { "swarm-yes" } else { "swarm-no" });
+        let dir = scratch_dir(if set.is_empty() { "swarm-yes" } else { "swarm-no" });
         let line = format!("sweep pair_swarm --seeds 0..60 --out {} {set}", dir.display());
-        run_example(&root(), &line).status.code()
+        run_example(&repo_root(), &line).status.code()
     };
     assert_eq!(sweep(""), Some(1));
     assert_eq!(sweep("--set alone=no"), Some(0));
@@ -101,22 +102,24 @@ fn sweep_fails_without_the_fix_and_passes_with_it() {
 
 #[test]
 fn tour_shows_the_failure_and_its_fix_and_its_commands_succeed() {
-    let tour = run_example(&root(), "");
+    let tour = run_example(&repo_root(), "");
     assert_eq!(tour.status.code(), Some(0), "{tour:?}");
-    let text = stdout(&tour);
+    let text = stdout_text(&tour);
     for row in ["partition_splits_pair  reproduced", "partition_halts_pair   fixed"] {
         assert!(text.contains(row), "{text}");
     }
-    let commands: Vec<&str> =
-        text.lines().filter_map(|l| l.trim().strip_prefix(PROGRAM)?.split('#').next()).collect();
+    let commands: Vec<&str> = text
+        .lines()
+        .filter_map(|l| l.trim().strip_prefix(COMMAND_PREFIX)?.split('#').next())
+        .collect();
     assert_eq!(commands.len(), 3, "{text}");
     for (i, command) in commands.iter().enumerate() {
         let out = match command.starts_with("sweep") {
-            true => format!(" --out {}", scratch(&format!("tour-{i}")).display()),
+            true => format!(" --out {}", scratch_dir(&format!("tour-{i}")).display()),
             false => String::new(),
         };
         assert_eq!(
-            run_example(&root(), &format!("{command}{out}")).status.code(),
+            run_example(&repo_root(), &format!("{command}{out}")).status.code(),
             Some(0),
             "{command}"
         );
@@ -125,18 +128,18 @@ fn tour_shows_the_failure_and_its_fix_and_its_commands_succeed() {
 
 #[test]
 fn runs_are_deterministic() {
-    let fixed = format!("pair_swarm --seed {} --set alone=no", seeds::get("split_brain"));
+    let fixed = format!("pair_swarm --seed {} --set alone=no", seeds::recorded_seed("split_brain"));
     for line in ["pair_swarm --seeds 0..3", &fixed, "partition_splits_pair"] {
-        let output = run_example(&root(), &format!("verify {line}"));
+        let output = run_example(&repo_root(), &format!("verify {line}"));
         assert_eq!(output.status.code(), Some(0), "{line}: {output:?}");
     }
 }
 
 #[test]
 fn scenarios_are_found_from_any_directory() {
-    for dir in [home(), &root(), Path::new(env!("CARGO_TARGET_TMPDIR"))] {
+    for dir in [crate_dir(), &repo_root(), Path::new(env!("CARGO_TARGET_TMPDIR"))] {
         let output = run_example(dir, "list --format json");
-        let list: Value = serde_json::from_str(&stdout(&output)).unwrap();
+        let list: Value = serde_json::from_str(&stdout_text(&output)).unwrap();
         let names: Vec<&str> = list["scenarios"]
             .as_array()
             .unwrap()
@@ -148,7 +151,7 @@ fn scenarios_are_found_from_any_directory() {
         let run = run_example(dir, "run partition_halts_pair --seed 7 --trace off");
         assert_eq!(run.status.code(), Some(0), "{}: {run:?}", dir.display());
     }
-    let unknown = run_example(&root(), "run leader_crash");
+    let unknown = run_example(&repo_root(), "run leader_crash");
     assert_eq!(
         unknown.status.code(),
         Some(64),
@@ -164,25 +167,26 @@ fn sorted<'a>(names: &[&'a str]) -> Vec<&'a str> {
 
 #[test]
 fn registry_has_fewer_than_sixty_lines() {
-    let lines = fs::read_to_string(home().join("src/main.rs")).unwrap().lines().count();
+    let lines = fs::read_to_string(crate_dir().join("src/main.rs")).unwrap().lines().count();
     assert!(lines < 60, "{lines} lines");
 }
 
 #[test]
 fn transcripts_in_the_manual_are_golden() {
-    let transcripts = pages::transcripts(&root(), PROGRAM);
+    let transcripts = pages::find_transcripts(&repo_root(), COMMAND_PREFIX);
     assert_eq!(transcripts.len(), 2, "transcripts of this program");
     for transcript in transcripts {
-        transcript.check(&stdout(&run_example(&root(), &transcript.arguments)));
+        transcript
+            .assert_excerpt_of(&stdout_text(&run_example(&repo_root(), &transcript.arguments)));
     }
 }
 
 #[test]
 fn manual_excerpts_match_the_sources() {
-    let manual = fs::read_to_string(root().join("sim/docs/your-node.md")).unwrap();
-    let sources = ["main.rs", "one_primary.rs"].map(|name| home().join("src").join(name));
+    let manual = fs::read_to_string(repo_root().join("sim/docs/your-node.md")).unwrap();
+    let sources = ["main.rs", "one_primary.rs"].map(|name| crate_dir().join("src").join(name));
     let sources: String = sources.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
-    for block in pages::blocks(&manual, "rust") {
+    for block in pages::code_blocks(&manual, "rust") {
         assert!(
             sources.contains(block),
             "this excerpt in the manual no longer matches the source:\n{block}"

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::{Bench, ErrorContext, Outcome, TIMEOUT, ensure, ms, spawn_on};
-use crate::{Chunks, Class, Clock, Mono, OpenMode};
+use super::{CaseResult, ConformanceEnv, ErrorContext, WAIT_TIMEOUT, ensure, ms, spawn_on};
+use crate::{Chunks, Clock, IoClass, Mono, OpenMode};
 
-const CLASS: Class = Class("conformance");
+const IO_CLASS: IoClass = IoClass("conformance");
 
 /// Waits until `flag` is set. Returns false on timeout.
 async fn wait_until_set(clock: &Clock, flag: &AtomicBool) -> bool {
-    let deadline = clock.now() + TIMEOUT;
+    let deadline = clock.now() + WAIT_TIMEOUT;
     while !flag.load(Ordering::SeqCst) {
         if clock.now() > deadline {
             return false;
@@ -32,7 +32,7 @@ impl Drop for SetOnDrop {
     }
 }
 
-pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn tasks_can_be_joined(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let host = bench.host("n1");
     let clock = host.clock();
     let thread = host.thread("main");
@@ -43,12 +43,12 @@ pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
         task_clock.sleep(ms(20)).await;
         flag.store(true, Ordering::SeqCst);
     });
-    ensure!(clock.within(TIMEOUT, task.join()).await.is_some(), "a task cannot be joined");
+    ensure!(clock.timeout(WAIT_TIMEOUT, task.join()).await.is_some(), "a task cannot be joined");
     ensure!(done.load(Ordering::SeqCst), "join returned before the task ended");
     let quick = thread.spawn("quick", async {});
     clock.sleep(ms(10)).await;
     ensure!(
-        clock.within(TIMEOUT, quick.join()).await.is_some(),
+        clock.timeout(WAIT_TIMEOUT, quick.join()).await.is_some(),
         "a finished task cannot be joined"
     );
     // Dropping the handle detaches the task, which keeps running.
@@ -63,7 +63,7 @@ pub(super) async fn tasks_can_be_joined(bench: Arc<dyn Bench>) -> Outcome {
     Ok(())
 }
 
-pub(super) async fn tasks_can_be_cancelled(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn tasks_can_be_cancelled(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let host = bench.host("n1");
     let clock = host.clock();
     let thread = host.thread("main");
@@ -93,7 +93,7 @@ pub(super) async fn tasks_can_be_cancelled(bench: Arc<dyn Bench>) -> Outcome {
     Ok(())
 }
 
-pub(super) async fn random_streams_differ(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn random_streams_differ(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let mut samples = BTreeSet::new();
     let mut streams = 0;
     for host in ["n1", "n2"] {
@@ -114,8 +114,8 @@ pub(super) async fn random_streams_differ(bench: Arc<dyn Bench>) -> Outcome {
 }
 
 pub(super) async fn stop_request_reaches_current_and_later_waiters(
-    bench: Arc<dyn Bench>,
-) -> Outcome {
+    bench: Arc<dyn ConformanceEnv>,
+) -> CaseResult {
     let local = bench.host("n1");
     let remote = bench.host("n2");
     let clock = local.clock();
@@ -130,16 +130,16 @@ pub(super) async fn stop_request_reaches_current_and_later_waiters(
     clock.sleep(ms(30)).await;
     ensure!(!notified.load(Ordering::SeqCst), "`stopping` completed without a stop request");
     bench.ask_stop("n2");
-    first.get(&clock).await?;
+    first.wait(&clock).await?;
     let node = remote.clone();
     let later = spawn_on(&remote, "one who waits for a stop after it was asked for", async move {
         node.stopping().await;
         Ok(())
     });
-    later.get(&clock).await
+    later.wait(&clock).await
 }
 
-pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let clock = bench.host("n1").clock();
     let old = bench.host("n2");
     let addr = bench.addr("n2", 7000);
@@ -149,8 +149,8 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn Bench>) -> Out
     let counter = ticks.clone();
     let set_up = spawn_on(&old, "the first boot", async move {
         let file = node.disk().open("keep/wal", OpenMode::Fresh).await.context("open")?;
-        file.append(CLASS, Chunks::from(b"synced".to_vec())).await.context("append")?;
-        file.sync(CLASS).await.context("sync")?;
+        file.append(IO_CLASS, Chunks::from(b"synced".to_vec())).await.context("append")?;
+        file.sync(IO_CLASS).await.context("sync")?;
         node.disk().sync_dir().await.context("sync_dir")?;
         let listener = node.net().listen(&listen_addr).await.context("listen")?;
         let task_clock = node.clock();
@@ -163,7 +163,7 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn Bench>) -> Out
         });
         Ok(file)
     });
-    let old_file = set_up.get(&clock).await?;
+    let old_file = set_up.wait(&clock).await?;
 
     clock.sleep(ms(20)).await;
     let new = bench.reboot("n2").await;
@@ -172,8 +172,8 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn Bench>) -> Out
 
     // Handles from the old boot must have no effect, whatever they return.
     let stale_write = Chunks::from(b" and more".to_vec());
-    let _ = clock.within(ms(100), old_file.append(CLASS, stale_write)).await;
-    let opened = clock.within(ms(100), old.disk().open("intruder", OpenMode::Fresh)).await;
+    let _ = clock.timeout(ms(100), old_file.append(IO_CLASS, stale_write)).await;
+    let opened = clock.timeout(ms(100), old.disk().open("intruder", OpenMode::Fresh)).await;
     ensure!(!matches!(opened, Some(Ok(_))), "a handle of the old boot opened a file");
     let ran = Arc::new(AtomicBool::new(false));
     let flag = ran.clone();
@@ -193,10 +193,10 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn Bench>) -> Out
         ensure!(&content[..] == b"synced", "after the reboot the file contains {content:?}");
         node.net().listen(&addr).await.context("listen on the old boot's address").map(drop)
     });
-    check.get(&clock).await
+    check.wait(&clock).await
 }
 
-pub(super) async fn panic_affects_only_its_host(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn panic_affects_only_its_host(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let local = bench.host("n1");
     let remote = bench.host("n2");
     let clock = local.clock();
@@ -226,5 +226,5 @@ pub(super) async fn panic_affects_only_its_host(bench: Arc<dyn Bench>) -> Outcom
         task_clock.sleep(ms(1)).await;
         Ok(())
     });
-    alive.get(&clock).await
+    alive.wait(&clock).await
 }

@@ -4,27 +4,29 @@
 
 use std::sync::Arc;
 
-use super::{Bench, ErrorContext, Outcome, TIMEOUT, ensure, spawn_on};
+use super::{CaseResult, ConformanceEnv, ErrorContext, WAIT_TIMEOUT, ensure, spawn_on};
 
 const MB: u64 = 1_000_000;
 
-pub(super) async fn reservations_are_counted_and_released(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn reservations_are_counted_and_released(
+    bench: Arc<dyn ConformanceEnv>,
+) -> CaseResult {
     let clock = bench.host("n1").clock();
     let memory = bench.host("n1").memory();
     let before = memory.used();
-    let mut reservation = memory.claim("table", MB).context("claim")?;
+    let mut reservation = memory.reserve("table", MB).context("claim")?;
     let used = memory.used() - before;
     ensure!(used == MB, "a reservation of {MB} bytes is counted as {used}");
-    reservation.set(3 * MB).context("set")?;
+    reservation.resize(3 * MB).context("set")?;
     let used = memory.used() - before;
     ensure!(
         used == 3 * MB && reservation.bytes() == 3 * MB,
         "a reservation that grew to 3 MB is counted as {used}"
     );
-    reservation.set(2 * MB).context("set")?;
-    let other = memory.claim("buffer", 10).context("claim")?;
+    reservation.resize(2 * MB).context("set")?;
+    let other = memory.reserve("buffer", 10).context("claim")?;
     ensure!(
-        clock.within(TIMEOUT, memory.collect()).await.is_some(),
+        clock.timeout(WAIT_TIMEOUT, memory.collect()).await.is_some(),
         "garbage collection timed out"
     );
     let used = memory.used() - before;
@@ -34,7 +36,7 @@ pub(super) async fn reservations_are_counted_and_released(bench: Arc<dyn Bench>)
     );
     drop((reservation, other));
     ensure!(
-        clock.within(TIMEOUT, memory.collect()).await.is_some(),
+        clock.timeout(WAIT_TIMEOUT, memory.collect()).await.is_some(),
         "garbage collection timed out"
     );
     let after = memory.used();
@@ -45,14 +47,16 @@ pub(super) async fn reservations_are_counted_and_released(bench: Arc<dyn Bench>)
     Ok(())
 }
 
-pub(super) async fn collection_preserves_reservations(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn collection_preserves_reservations(
+    bench: Arc<dyn ConformanceEnv>,
+) -> CaseResult {
     let clock = bench.host("n1").clock();
     let memory = bench.host("n1").memory();
     let before = memory.used();
-    let kept = memory.claim("table", 5 * MB).context("claim")?;
+    let kept = memory.reserve("table", 5 * MB).context("claim")?;
     for n in 1..20 {
-        memory.allocate("request", n * MB / 10).context("allocate")?;
-        let short_lived = memory.claim("reply", n).context("claim")?;
+        memory.allocate_transient("request", n * MB / 10).context("allocate")?;
+        let short_lived = memory.reserve("reply", n).context("claim")?;
         let used_before_gc = memory.used() - before;
         ensure!(
             used_before_gc >= 5 * MB + n,
@@ -61,7 +65,7 @@ pub(super) async fn collection_preserves_reservations(bench: Arc<dyn Bench>) -> 
         drop(short_lived);
     }
     for _ in 0..2 {
-        let collected = clock.within(TIMEOUT, memory.collect()).await;
+        let collected = clock.timeout(WAIT_TIMEOUT, memory.collect()).await;
         ensure!(collected.is_some(), "garbage collection timed out");
         let used = memory.used() - before;
         ensure!(used == 5 * MB, "{used} bytes are used after a collection, but 5 MB are reserved");
@@ -70,28 +74,30 @@ pub(super) async fn collection_preserves_reservations(bench: Arc<dyn Bench>) -> 
     Ok(())
 }
 
-pub(super) async fn reservations_from_old_boot_have_no_effect(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn reservations_from_old_boot_have_no_effect(
+    bench: Arc<dyn ConformanceEnv>,
+) -> CaseResult {
     let clock = bench.host("n1").clock();
     let old = bench.host("n2");
     let memory = old.memory();
     let reservations = spawn_on(&old, "the first boot", async move {
-        let kept = memory.claim("table", 7 * MB).context("claim")?;
-        Ok((kept, memory.claim("index", 2 * MB).context("claim")?))
+        let kept = memory.reserve("table", 7 * MB).context("claim")?;
+        Ok((kept, memory.reserve("index", 2 * MB).context("claim")?))
     });
-    let (mut kept, dropped) = reservations.get(&clock).await?;
+    let (mut kept, dropped) = reservations.wait(&clock).await?;
     let new = bench.reboot("n2").await;
     let memory = new.memory();
     let baseline = memory.used();
     let other = bench.host("n1").memory().used();
     ensure!(baseline == other, "a new boot uses {baseline} bytes, but an idle host uses {other}");
-    let current = memory.claim("table", MB).context("claim")?;
+    let current = memory.reserve("table", MB).context("claim")?;
     // A backend may or may not return errors to the old boot's handles, but their calls must have
     // no effect.
-    let late = old.memory().claim("table", MB);
-    let _ = old.memory().allocate("request", MB);
-    let _ = kept.set(9 * MB);
+    let late = old.memory().reserve("table", MB);
+    let _ = old.memory().allocate_transient("request", MB);
+    let _ = kept.resize(9 * MB);
     drop((dropped, late));
-    let _ = kept.set(0);
+    let _ = kept.resize(0);
     let used = memory.used() - baseline;
     ensure!(
         used == MB,

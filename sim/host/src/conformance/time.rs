@@ -8,10 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use super::{Bench, HOLD, HOLD_KIND, Outcome, TIMEOUT, ensure, ms, spawn_on};
-use crate::{Chunks, Class, Clock, Host, Mono, OpenMode, Task, Thread, Work};
+use super::{
+    CaseResult, ConformanceEnv, EXCLUSIVE_WORK_COST, EXCLUSIVE_WORK_KIND, WAIT_TIMEOUT, ensure, ms,
+    spawn_on,
+};
+use crate::{Chunks, Clock, Host, IoClass, Mono, OpenMode, Task, Thread, Work};
 
-pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn sleeps_are_never_early(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let clock = bench.host("n1").clock();
     for micros in [1, 50, 300, 999, 1000, 1700, 20_000] {
         let span = Duration::from_micros(micros);
@@ -39,7 +42,7 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn Bench>) -> Outcome {
 
 /// The suite cannot suspend a host, so this checks what holds either way: the timer clock (`awake`)
 /// advances no more than the monotonic clock, and a sleep lasts its full duration on both.
-pub(super) async fn timers_use_the_awake_clock(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn timers_use_the_awake_clock(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let clock = bench.host("n1").clock();
     for span in [ms(1), ms(30)] {
         let now = clock.now();
@@ -56,7 +59,7 @@ pub(super) async fn timers_use_the_awake_clock(bench: Arc<dyn Bench>) -> Outcome
     Ok(())
 }
 
-pub(super) async fn sleeps_end_in_order(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn sleeps_end_in_order(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let host = bench.host("n1");
     let order = Arc::new(Mutex::new(Vec::new()));
     let start = host.clock().now();
@@ -73,31 +76,31 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn Bench>) -> Outcome {
         })
         .collect();
     for sleeper in sleepers {
-        sleeper.get(&host.clock()).await?;
+        sleeper.wait(&host.clock()).await?;
     }
     let order = order.lock().expect("the lock is not poisoned").clone();
     ensure!(order == [25, 50, 75, 100, 125], "sleeps ended in the order {order:?}");
     Ok(())
 }
 
-pub(super) async fn within_times_out_on_time(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn within_times_out_on_time(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let clock = bench.host("n1").clock();
-    let quick = clock.within(TIMEOUT, async { 7 }).await;
+    let quick = clock.timeout(WAIT_TIMEOUT, async { 7 }).await;
     ensure!(quick == Some(7), "an immediately ready future returned {quick:?}");
     let start = clock.now();
-    let never = clock.within(ms(20), clock.sleep_until(Mono::NEVER)).await;
+    let never = clock.timeout(ms(20), clock.sleep_until(Mono::NEVER)).await;
     let waited = clock.now().since(start);
     ensure!(never.is_none(), "an infinite sleep ended");
-    ensure!(waited >= ms(20) && waited < TIMEOUT, "a 20 ms timeout expired after {waited:?}");
+    ensure!(waited >= ms(20) && waited < WAIT_TIMEOUT, "a 20 ms timeout expired after {waited:?}");
     Ok(())
 }
 
 /// Returns the time at which the alarm fires, or `None` if it does not fire within `span`.
 async fn wait_for_alarm(clock: &Clock, alarm: &mut crate::Alarm, span: Duration) -> Option<Mono> {
-    clock.within(span, alarm.ring()).await.map(|()| clock.now())
+    clock.timeout(span, alarm.wait()).await.map(|()| clock.now())
 }
 
-pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let clock = bench.host("n1").clock();
     let mut alarm = clock.alarm();
     ensure!(
@@ -107,19 +110,19 @@ pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn Bench>) -> Outcome 
 
     let due = clock.now() + ms(20);
     alarm.set(due);
-    let fired_at = wait_for_alarm(&clock, &mut alarm, TIMEOUT).await;
+    let fired_at = wait_for_alarm(&clock, &mut alarm, WAIT_TIMEOUT).await;
     ensure!(fired_at.is_some_and(|at| at >= due), "an alarm set for {due:?} fired at {fired_at:?}");
     ensure!(wait_for_alarm(&clock, &mut alarm, ms(40)).await.is_none(), "the alarm fired twice");
 
     // Arm the alarm for a distant deadline, then move it earlier.
-    alarm.set(clock.now() + TIMEOUT * 2);
+    alarm.set(clock.now() + WAIT_TIMEOUT * 2);
     ensure!(
         wait_for_alarm(&clock, &mut alarm, ms(5)).await.is_none(),
         "the alarm fired long before its deadline"
     );
     let due = clock.now() + ms(20);
     alarm.set(due);
-    let fired_at = wait_for_alarm(&clock, &mut alarm, TIMEOUT).await;
+    let fired_at = wait_for_alarm(&clock, &mut alarm, WAIT_TIMEOUT).await;
     ensure!(
         fired_at.is_some_and(|at| at >= due),
         "an alarm moved earlier, to {due:?}, fired at {fired_at:?}"
@@ -133,7 +136,7 @@ pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn Bench>) -> Outcome 
     );
     let due = clock.now() + ms(120);
     alarm.set(due);
-    let fired_at = wait_for_alarm(&clock, &mut alarm, TIMEOUT).await;
+    let fired_at = wait_for_alarm(&clock, &mut alarm, WAIT_TIMEOUT).await;
     ensure!(
         fired_at.is_some_and(|at| at >= due),
         "an alarm postponed to {due:?} fired at {fired_at:?}"
@@ -141,7 +144,7 @@ pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn Bench>) -> Outcome 
 
     alarm.set(clock.now() + ms(20));
     let fired_immediately =
-        std::future::poll_fn(|cx| Poll::Ready(alarm.poll_ring(cx).is_ready())).await;
+        std::future::poll_fn(|cx| Poll::Ready(alarm.poll_wait(cx).is_ready())).await;
     ensure!(!fired_immediately, "the alarm fired immediately");
     alarm.clear();
     ensure!(
@@ -152,18 +155,18 @@ pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn Bench>) -> Outcome 
 }
 
 /// A task that records the times at which it is polled.
-struct Observer {
-    polls: Arc<Mutex<Vec<Mono>>>,
-    stop: Arc<AtomicBool>,
+struct PollRecorder {
+    poll_times: Arc<Mutex<Vec<Mono>>>,
+    should_stop: Arc<AtomicBool>,
     task: Task,
 }
 
-impl Observer {
-    fn start(host: &Host, thread: &Thread) -> Observer {
-        let polls = Arc::new(Mutex::new(Vec::new()));
-        let stop = Arc::new(AtomicBool::new(false));
-        let task_polls = polls.clone();
-        let task_stop = stop.clone();
+impl PollRecorder {
+    fn start(host: &Host, thread: &Thread) -> PollRecorder {
+        let poll_times = Arc::new(Mutex::new(Vec::new()));
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let task_polls = poll_times.clone();
+        let task_stop = should_stop.clone();
         let task_thread = thread.clone();
         let clock = host.clock();
         let task = thread.spawn("observe", async move {
@@ -175,20 +178,20 @@ impl Observer {
                 clock.sleep(ms(1)).await;
             }
         });
-        Observer { polls, stop, task }
+        PollRecorder { poll_times, should_stop, task }
     }
 
     /// Stops the observer, and returns the times at which it was polled.
     async fn finish(self, clock: &Clock) -> Result<Vec<Mono>, String> {
-        self.stop.store(true, Ordering::SeqCst);
-        let ended = clock.within(TIMEOUT, self.task.join()).await;
+        self.should_stop.store(true, Ordering::SeqCst);
+        let ended = clock.timeout(WAIT_TIMEOUT, self.task.join()).await;
         ensure!(ended.is_some(), "the observer task did not end");
-        Ok(std::mem::take(&mut *self.polls.lock().expect("the lock is not poisoned")))
+        Ok(std::mem::take(&mut *self.poll_times.lock().expect("the lock is not poisoned")))
     }
 }
 
 /// Checks that the observer was polled before `start` and after `end`, but not in between.
-fn ensure_not_polled_during(polls: &[Mono], (start, end): (Mono, Mono)) -> Outcome {
+fn ensure_not_polled_during(polls: &[Mono], (start, end): (Mono, Mono)) -> CaseResult {
     if let Some(inside) = polls.iter().find(|at| **at > start && **at < end) {
         let after = inside.since(start);
         return Err(format!("a task was polled {after:?} after another task occupied the thread"));
@@ -206,13 +209,13 @@ fn ensure_not_polled_during(polls: &[Mono], (start, end): (Mono, Mono)) -> Outco
 
 /// Runs `work` on `thread`. `work` returns the interval during which it occupied the thread. Fails
 /// if another task on that thread was polled during the interval.
-async fn run_exclusively(
+async fn ensure_runs_exclusively(
     host: &Host,
     thread: &Thread,
     work: impl Future<Output = (Mono, Mono)> + Send + 'static,
 ) -> Result<(Mono, Mono), String> {
     let clock = host.clock();
-    let observer = Observer::start(host, thread);
+    let observer = PollRecorder::start(host, thread);
     let span = Arc::new(Mutex::new(None));
     let task_span = span.clone();
     let task_clock = clock.clone();
@@ -222,7 +225,7 @@ async fn run_exclusively(
         *task_span.lock().expect("the lock is not poisoned") = Some(held);
     });
     ensure!(
-        clock.within(TIMEOUT, holder.join()).await.is_some(),
+        clock.timeout(WAIT_TIMEOUT, holder.join()).await.is_some(),
         "the task that occupies the thread did not end"
     );
     clock.sleep(ms(20)).await;
@@ -235,7 +238,7 @@ async fn run_exclusively(
 
 /// Busy-waits until `until`. In simulation that time has already passed. On the real backend, this
 /// loop is what takes the time.
-fn spin(clock: &Clock, until: Mono) -> Mono {
+fn spin_until(clock: &Clock, until: Mono) -> Mono {
     let mut spins = 0u64;
     while clock.now() < until && spins < 1 << 27 {
         spins += 1;
@@ -243,33 +246,36 @@ fn spin(clock: &Clock, until: Mono) -> Mono {
     clock.now()
 }
 
-pub(super) async fn run_excludes_other_tasks(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn run_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let host = bench.host("n1");
     let thread = host.thread("held");
     let clock = host.clock();
     let task_thread = thread.clone();
     let work = async move {
         let start = clock.now();
-        let work = Work { kind: HOLD_KIND, bytes: 0 };
-        let end = task_thread.run(work, || spin(&clock, start + HOLD)).await;
+        let work = Work { kind: EXCLUSIVE_WORK_KIND, bytes: 0 };
+        let end = task_thread.run(work, || spin_until(&clock, start + EXCLUSIVE_WORK_COST)).await;
         (start, end)
     };
-    let (start, end) = run_exclusively(&host, &thread, work).await?;
+    let (start, end) = ensure_runs_exclusively(&host, &thread, work).await?;
     let lasted = end.since(start);
-    ensure!(lasted >= HOLD, "the job lasted {lasted:?}, but its cost is {HOLD:?}");
+    ensure!(
+        lasted >= EXCLUSIVE_WORK_COST,
+        "the job lasted {lasted:?}, but its cost is {EXCLUSIVE_WORK_COST:?}"
+    );
     Ok(())
 }
 
-pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let host = bench.host("n1");
     let clock = host.clock();
     let thread = host.thread("blocked");
-    let other_thread = Observer::start(&host, &host.thread("other"));
+    let other_thread = PollRecorder::start(&host, &host.thread("other"));
     let node = host.clone();
     let task_thread = thread.clone();
     let work = async move {
         let clock = node.clock();
-        let class = Class("conformance");
+        let class = IoClass("conformance");
         let start = clock.now();
         let blocked = task_thread.block(async {
             let file = node.disk().open("blocked", OpenMode::Fresh).await?;
@@ -283,7 +289,7 @@ pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn Bench>) -> Outcome
         });
         (start, blocked.await.unwrap_or(start))
     };
-    let (start, end) = run_exclusively(&host, &thread, work).await?;
+    let (start, end) = ensure_runs_exclusively(&host, &thread, work).await?;
     let lasted = end.since(start);
     ensure!(lasted >= ms(20), "a thread that sleeps 20 ms was blocked for {lasted:?}");
     let other_thread = other_thread.finish(&clock).await?;
@@ -292,7 +298,7 @@ pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn Bench>) -> Outcome
     Ok(())
 }
 
-pub(super) async fn block_continues_after_nested_run(bench: Arc<dyn Bench>) -> Outcome {
+pub(super) async fn block_continues_after_nested_run(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     let host = bench.host("n1");
     let thread = host.thread("blocked");
     let clock = host.clock();
@@ -301,13 +307,15 @@ pub(super) async fn block_continues_after_nested_run(bench: Arc<dyn Bench>) -> O
         let start = clock.now();
         let end = task_thread.block(async {
             clock.sleep(ms(5)).await;
-            let work = Work { kind: HOLD_KIND, bytes: 0 };
-            let ran = task_thread.run(work, || spin(&clock, clock.now() + HOLD)).await;
+            let work = Work { kind: EXCLUSIVE_WORK_KIND, bytes: 0 };
+            let ran = task_thread
+                .run(work, || spin_until(&clock, clock.now() + EXCLUSIVE_WORK_COST))
+                .await;
             task_thread.block(clock.sleep_until(ran + ms(5))).await;
             clock.sleep(ms(5)).await;
             clock.now()
         });
         (start, end.await)
     };
-    run_exclusively(&host, &thread, work).await.map(drop)
+    ensure_runs_exclusively(&host, &thread, work).await.map(drop)
 }

@@ -13,19 +13,19 @@ use crate::{Addr, Event};
 
 /// The network limits of a machine.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct NetLimits {
     /// The maximum length of a sent frame, in bytes.
-    pub(super) max_frame: u64,
+    pub(super) max_sent_frame_len: u64,
     /// The maximum length of a received frame, in bytes.
-    pub(super) max_received: u64,
+    pub(super) max_received_frame_len: u64,
     pub(super) frame_timeout: Duration,
-    pub(super) window: u64,
-    pub(super) connections: usize,
+    pub(super) send_window_bytes: u64,
+    pub(super) max_connections: usize,
 }
 
 /// Resource limits for the incoming connections of one listener.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub struct ListenerLimits {
     /// The maximum number of open connections.
     pub connections: usize,
     /// The maximum length of a received frame, in bytes.
@@ -45,44 +45,56 @@ pub struct Bounds {
 
 /// Configures and starts a [`Machine`].
 #[derive(Clone, Debug)]
-pub struct Builder {
+pub struct MachineBuilder {
     pub(super) name: String,
     pub(super) data_dir: Option<PathBuf>,
-    pub(super) limits: Limits,
-    pub(super) bounds: Vec<(Addr, Bounds)>,
+    pub(super) limits: NetLimits,
+    pub(super) listener_limits: Vec<(Addr, ListenerLimits)>,
     pub(super) event_listener: Option<fn(&dyn Event)>,
     pub(super) fsync_delay: Duration,
 }
 
-impl Builder {
+impl MachineBuilder {
     /// Sets the maximum length of a sent or received frame. The default is 64 MiB. A longer frame
     /// is rejected based on its length prefix, and the connection that it arrived on is reset.
     ///
     /// # Panics
     /// If `bytes` does not fit in the 31 bits of the length prefix.
-    pub fn max_frame(mut self, bytes: u64) -> Builder {
+    pub fn max_frame(mut self, bytes: u64) -> MachineBuilder {
         assert!(i32::try_from(bytes).is_ok(), "the maximum frame length must fit in 31 bits");
-        (self.limits.max_frame, self.limits.max_received) = (bytes, bytes);
+        (self.limits.max_sent_frame_len, self.limits.max_received_frame_len) = (bytes, bytes);
         self
     }
 
     /// Sets how long a reader waits for the rest of a frame after its first byte, before it resets
     /// the connection. The default is 30 s.
-    pub fn frame_within(mut self, time: Duration) -> Builder {
+    pub fn frame_timeout(mut self, time: Duration) -> MachineBuilder {
         self.limits.frame_timeout = time;
         self
     }
 
+    /// The released name of [`Self::frame_timeout`].
+    #[doc(hidden)]
+    pub fn frame_within(self, time: Duration) -> MachineBuilder {
+        self.frame_timeout(time)
+    }
+
     /// Sets stricter limits for incoming connections on `addr`.
-    pub fn bounds(mut self, addr: &Addr, bounds: Bounds) -> Builder {
-        self.bounds.push((addr.clone(), bounds));
+    pub fn listener_limits(mut self, addr: &Addr, bounds: ListenerLimits) -> MachineBuilder {
+        self.listener_limits.push((addr.clone(), bounds));
         self
+    }
+
+    /// The released name of [`Self::listener_limits`].
+    #[doc(hidden)]
+    pub fn bounds(self, addr: &Addr, bounds: ListenerLimits) -> MachineBuilder {
+        self.listener_limits(addr, bounds)
     }
 
     /// Sets the number of bytes that a connection queues before `send` waits. The default is 4 MiB.
     /// One frame always fits.
-    pub fn window(mut self, bytes: u64) -> Builder {
-        self.limits.window = bytes;
+    pub fn window(mut self, bytes: u64) -> MachineBuilder {
+        self.limits.send_window_bytes = bytes;
         self
     }
 
@@ -92,27 +104,33 @@ impl Builder {
     ///
     /// When a listener is full, a new connection evicts the oldest one that has not yet sent a
     /// complete frame. If there is none, the new connection is closed.
-    pub fn max_connections(mut self, count: usize) -> Builder {
-        self.limits.connections = count;
+    pub fn max_connections(mut self, count: usize) -> MachineBuilder {
+        self.limits.max_connections = count;
         self
     }
 
     /// Calls `listener` for every event, on the thread that emits it.
-    pub fn on_event(mut self, listener: fn(&dyn Event)) -> Builder {
+    pub fn on_event(mut self, listener: fn(&dyn Event)) -> MachineBuilder {
         self.event_listener = Some(listener);
         self
     }
 
     /// The released name of [`Self::on_event`].
     #[doc(hidden)]
-    pub fn hears(self, listener: fn(&dyn Event)) -> Builder {
+    pub fn hears(self, listener: fn(&dyn Event)) -> MachineBuilder {
         self.on_event(listener)
     }
 
     /// Adds the delay `by` to every fsync. The delay blocks the thread that performs the fsync.
-    pub fn slower_syncs(mut self, by: Duration) -> Builder {
+    pub fn fsync_delay(mut self, by: Duration) -> MachineBuilder {
         self.fsync_delay = by;
         self
+    }
+
+    /// The released name of [`Self::fsync_delay`].
+    #[doc(hidden)]
+    pub fn slower_syncs(self, by: Duration) -> MachineBuilder {
+        self.fsync_delay(by)
     }
 
     /// Boots the machine. Creates its data directory if necessary, and locks it until shutdown.

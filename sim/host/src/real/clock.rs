@@ -11,28 +11,28 @@ use crate::Mono;
 
 /// The monotonic and awake clocks of one boot. Both start at zero.
 #[derive(Clone, Copy)]
-pub(super) struct Clocks {
-    start: Duration,
-    awake_since: Instant,
+pub(super) struct BootClocks {
+    boottime_origin: Duration,
+    awake_origin: Instant,
 }
 
 fn read_boottime() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
 }
 
-impl Clocks {
-    pub(super) fn start() -> Clocks {
-        let start = read_boottime();
-        Clocks { start, awake_since: Instant::now() }
+impl BootClocks {
+    pub(super) fn start() -> BootClocks {
+        let boottime_origin = read_boottime();
+        BootClocks { boottime_origin, awake_origin: Instant::now() }
     }
 
     /// The time since this boot started.
     pub(super) fn now(&self) -> Mono {
-        Mono(crate::unit::nanos(read_boottime().saturating_sub(self.start)))
+        Mono(crate::unit::nanos(read_boottime().saturating_sub(self.boottime_origin)))
     }
 
     /// The time since this boot started, excluding time spent suspended.
-    pub(super) fn awake(&self) -> Mono {
-        Mono(crate::unit::nanos(self.awake_since.elapsed()))
+    pub(super) fn awake_time(&self) -> Mono {
+        Mono(crate::unit::nanos(self.awake_origin.elapsed()))
     }
 }

@@ -7,7 +7,7 @@ use std::io;
 
 /// Reads up to `len` bytes at `offset`. Returns `None` if the file system does not support `O_DIRECT`.
 #[cfg(target_os = "linux")]
-pub(super) fn read(file: &File, offset: u64, len: u64) -> io::Result<Option<Vec<u8>>> {
+pub(super) fn read_direct(file: &File, offset: u64, len: u64) -> io::Result<Option<Vec<u8>>> {
     use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
     use rustix::io::Errno;
 
@@ -33,15 +33,15 @@ pub(super) fn read(_: &File, _: u64, _: u64) -> io::Result<Option<Vec<u8>>> {
 #[cfg(target_os = "linux")]
 fn read_aligned(file: &File, offset: u64, len: usize) -> io::Result<Vec<u8>> {
     /// The buffer's address, the offset and the length are multiples of this, Linux's largest block size.
-    const BLOCK: usize = 64 << 10;
+    const DIRECT_IO_ALIGNMENT: usize = 64 << 10;
 
-    let mut storage = vec![0; 2 * BLOCK];
-    let padding = storage.as_ptr().align_offset(BLOCK);
-    let block = &mut storage[padding..padding + BLOCK];
+    let mut storage = vec![0; 2 * DIRECT_IO_ALIGNMENT];
+    let padding = storage.as_ptr().align_offset(DIRECT_IO_ALIGNMENT);
+    let block = &mut storage[padding..padding + DIRECT_IO_ALIGNMENT];
     let mut bytes = Vec::with_capacity(len);
     while bytes.len() < len {
         let at = offset + bytes.len() as u64;
-        let skip = (at % BLOCK as u64) as usize;
+        let skip = (at % DIRECT_IO_ALIGNMENT as u64) as usize;
         let filled =
             rustix::io::retry_on_intr(|| rustix::io::pread(file, &mut *block, at - skip as u64))?;
         if filled <= skip {
@@ -68,7 +68,7 @@ mod tests {
         let file = File::options().read(true).write(true).open(&path).unwrap();
         std::fs::remove_file(&path).unwrap();
         for (offset, len) in [(0, 1), (1, 65_536), (65_535, 2), (70_000, 500_000), (200_003, 9)] {
-            let found = read(&file, offset as u64, len as u64).unwrap();
+            let found = read_direct(&file, offset as u64, len as u64).unwrap();
             let expected = &contents[offset..contents.len().min(offset + len)];
             assert!(found.as_deref() == Some(expected), "{len} bytes at {offset}");
         }

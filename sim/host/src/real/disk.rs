@@ -29,32 +29,32 @@ use rustix::io::Errno;
 use tokio_real::runtime::Handle;
 use tokio_real::sync::oneshot;
 
-use super::queue::Queue;
-use super::{OpStatus, boot_ended_error, direct_read, locked};
+use super::queue::SerialJobQueue;
+use super::{OpStatus, boot_ended_error, direct_read, lock_ignoring_poison};
 use crate::Chunks;
-use crate::backend::{Done, FileId, Op, OpenMode};
+use crate::backend::{FileId, Op, OpOutput, OpenMode};
 
 struct OpenFile {
     /// The file's name at the time it was opened.
     name: String,
     file: File,
-    queue: Arc<Queue>,
+    job_queue: Arc<SerialJobQueue>,
     /// The offset of the next append. Locked while the file is modified.
-    end: Mutex<u64>,
+    append_offset: Mutex<u64>,
     poisoned: AtomicBool,
 }
 
 #[derive(Default)]
-struct State {
-    next: FileId,
-    open: BTreeMap<FileId, Arc<OpenFile>>,
+struct FileTable {
+    last_id: FileId,
+    open_files: BTreeMap<FileId, Arc<OpenFile>>,
     by_name: BTreeMap<String, Weak<OpenFile>>,
     unsynced_dirs: BTreeSet<PathBuf>,
     /// The descriptors that hold the locks of files opened with `OpenMode::Locked`.
-    locks: BTreeMap<FileId, File>,
+    lock_fds: BTreeMap<FileId, File>,
 }
 
-impl State {
+impl FileTable {
     /// Updates the tracked paths and file names after a directory rename. Paths move from `old` to
     /// `new`, and names from `from` to `to`.
     fn on_dir_renamed(&mut self, (old, new): (&Path, &Path), (from, to): (&str, &str)) {
@@ -74,25 +74,29 @@ impl State {
 
 struct DataDir {
     root: PathBuf,
-    state: Mutex<State>,
+    file_table: Mutex<FileTable>,
     /// The number of successful fsyncs, counting each file and each directory.
-    syncs: AtomicU64,
+    fsync_count: AtomicU64,
     /// An artificial delay that is added to each fsync.
     fsync_delay: Duration,
-    ended: AtomicBool,
+    boot_ended: AtomicBool,
     /// The descriptor that holds the lock on the data directory.
-    lock: Mutex<Option<File>>,
+    lock_fd: Mutex<Option<File>>,
 }
 
-pub(super) struct Files {
-    dir: Arc<DataDir>,
-    dir_queue: Arc<Queue>,
-    io: Handle,
+pub(super) struct DiskBackend {
+    data_dir: Arc<DataDir>,
+    dir_op_queue: Arc<SerialJobQueue>,
+    io_runtime: Handle,
 }
 
-impl Files {
+impl DiskBackend {
     /// Opens and locks the data directory. Fails if another process or boot holds the lock.
-    pub(super) fn open(root: PathBuf, fsync_delay: Duration, io: Handle) -> io::Result<Files> {
+    pub(super) fn open(
+        root: PathBuf,
+        fsync_delay: Duration,
+        io_runtime: Handle,
+    ) -> io::Result<DiskBackend> {
         let with_path = |why: io::Error| {
             io::Error::new(why.kind(), format!("data directory {}: {why}", root.display()))
         };
@@ -103,8 +107,8 @@ impl Files {
                 format!("data directory {} is in use by another node: {why}", root.display());
             io::Error::new(io::ErrorKind::ResourceBusy, text)
         })?;
-        let mut state = State::default();
-        walk(&root, &mut |path, is_dir| {
+        let mut state = FileTable::default();
+        walk_dir(&root, &mut |path, is_dir| {
             if is_dir {
                 state.unsynced_dirs.insert(path.to_path_buf());
             }
@@ -112,67 +116,71 @@ impl Files {
         state.unsynced_dirs.insert(root.clone());
         let dir = DataDir {
             root,
-            state: Mutex::new(state),
-            syncs: AtomicU64::new(0),
+            file_table: Mutex::new(state),
+            fsync_count: AtomicU64::new(0),
             fsync_delay,
-            ended: AtomicBool::new(false),
-            lock: Mutex::new(Some(lock)),
+            boot_ended: AtomicBool::new(false),
+            lock_fd: Mutex::new(Some(lock)),
         };
-        Ok(Files { dir: Arc::new(dir), dir_queue: Arc::default(), io })
+        Ok(DiskBackend { data_dir: Arc::new(dir), dir_op_queue: Arc::default(), io_runtime })
     }
 
-    pub(super) fn syncs(&self) -> u64 {
-        self.dir.syncs.load(Ordering::Relaxed)
+    pub(super) fn fsync_count(&self) -> u64 {
+        self.data_dir.fsync_count.load(Ordering::Relaxed)
     }
 
-    pub(super) fn close(&self, file: FileId) {
-        let mut state = locked(&self.dir.state);
-        let closed = (state.open.remove(&file), state.locks.remove(&file));
+    pub(super) fn close_file(&self, file: FileId) {
+        let mut state = lock_ignoring_poison(&self.data_dir.file_table);
+        let closed = (state.open_files.remove(&file), state.lock_fds.remove(&file));
         drop(state);
         drop(closed);
     }
 
     /// Prevents queued jobs from starting.
     pub(super) fn stop_jobs(&self) {
-        self.dir.ended.store(true, Ordering::SeqCst);
+        self.data_dir.boot_ended.store(true, Ordering::SeqCst);
     }
 
     /// Releases the locks on the data directory and its files, so that another boot can use them.
-    pub(super) fn unlock(&self) {
-        locked(&self.dir.lock).take();
-        locked(&self.dir.state).locks.clear();
+    pub(super) fn release_locks(&self) {
+        lock_ignoring_poison(&self.data_dir.lock_fd).take();
+        lock_ignoring_poison(&self.data_dir.file_table).lock_fds.clear();
     }
 
-    pub(super) fn start(&self, op: Op) -> OpStatus {
+    pub(super) fn start_op(&self, op: Op) -> OpStatus {
         match op {
             Op::Append { file, data, .. } => {
-                self.submit_file_job(file, move |f| f.append(&data).map(Done::Number))
+                self.submit_file_job(file, move |f| f.append(&data).map(OpOutput::Number))
             }
             Op::WriteAt { file, extents, .. } => {
-                self.submit_file_job(file, move |f| f.write_at(&extents).map(|()| Done::Unit))
+                self.submit_file_job(file, move |f| f.write_at(&extents).map(|()| OpOutput::Unit))
             }
             Op::ReadAt { file, offset, len } => {
-                self.submit_file_job(file, move |f| f.read_at(offset, len).map(Done::Data))
+                self.submit_file_job(file, move |f| f.read_at(offset, len).map(OpOutput::Data))
             }
             Op::Truncate { file, len } => {
-                self.submit_file_job(file, move |f| f.truncate(len).map(|()| Done::Unit))
+                self.submit_file_job(file, move |f| f.truncate(len).map(|()| OpOutput::Unit))
             }
-            Op::Len { file } => self.submit_file_job(file, |f| Ok(Done::Number(*locked(&f.end)))),
-            Op::Sync { file, .. } => self.sync(file),
+            Op::Len { file } => self.submit_file_job(file, |f| {
+                Ok(OpOutput::Number(*lock_ignoring_poison(&f.append_offset)))
+            }),
+            Op::Sync { file, .. } => self.submit_fsync(file),
             Op::Open { path, mode } => self.submit_dir_job(move |d| {
-                d.open(&path, mode).map(Done::File).map_err(|e| with_file_name(&path, e))
+                d.open_file(&path, mode).map(OpOutput::File).map_err(|e| with_file_name(&path, e))
             }),
             Op::Rename { from, to } => self.submit_dir_job(move |d| {
-                d.rename(&from, &to).map(|()| Done::Unit).map_err(|e| with_file_name(&from, e))
+                d.rename(&from, &to).map(|()| OpOutput::Unit).map_err(|e| with_file_name(&from, e))
             }),
             Op::Remove { path } => self.submit_dir_job(move |d| {
-                d.remove(&path).map(|()| Done::Unit).map_err(|e| with_file_name(&path, e))
+                d.remove(&path).map(|()| OpOutput::Unit).map_err(|e| with_file_name(&path, e))
             }),
-            Op::List { prefix } => self.submit_dir_job(move |d| d.list(&prefix).map(Done::Names)),
-            Op::SyncDir => self.submit_dir_job(|d| d.sync_dirs().map(|()| Done::Unit)),
+            Op::List { prefix } => {
+                self.submit_dir_job(move |d| d.list(&prefix).map(OpOutput::Names))
+            }
+            Op::SyncDir => self.submit_dir_job(|d| d.sync_dirs().map(|()| OpOutput::Unit)),
             Op::Space => self.submit_dir_job(|d| {
                 let space = rustix::fs::statvfs(&d.root)?;
-                Ok(Done::Number(space.f_bavail.saturating_mul(space.f_frsize)))
+                Ok(OpOutput::Number(space.f_bavail.saturating_mul(space.f_frsize)))
             }),
             other => {
                 OpStatus::Ready(Err(io::Error::other(format!("not a file operation: {other:?}"))))
@@ -183,74 +191,74 @@ impl Files {
     /// Reads with `O_DIRECT`, or through the page cache if the file system does not support it.
     pub(super) fn read_direct(&self, file: FileId, offset: u64, len: u64) -> OpStatus {
         self.submit_file_job(file, move |f| {
-            let len = len.min(locked(&f.end).saturating_sub(offset));
-            let data = match direct_read::read(&f.file, offset, len)? {
+            let len = len.min(lock_ignoring_poison(&f.append_offset).saturating_sub(offset));
+            let data = match direct_read::read_direct(&f.file, offset, len)? {
                 Some(bytes) => bytes.into(),
                 None => f.read_at(offset, len)?,
             };
-            Ok(Done::Data(data))
+            Ok(OpOutput::Data(data))
         })
     }
 
     fn submit_dir_job(
         &self,
-        work: impl FnOnce(&DataDir) -> io::Result<Done> + Send + 'static,
+        work: impl FnOnce(&DataDir) -> io::Result<OpOutput> + Send + 'static,
     ) -> OpStatus {
-        let dir = self.dir.clone();
+        let dir = self.data_dir.clone();
         let (result_tx, status) = result_channel();
         let job = move || {
-            if !dir.ended.load(Ordering::SeqCst) {
+            if !dir.boot_ended.load(Ordering::SeqCst) {
                 let _ = result_tx.send(work(&dir));
             }
         };
-        self.dir_queue.push(&self.io, Box::new(job), false);
+        self.dir_op_queue.push(&self.io_runtime, Box::new(job), false);
         status
     }
 
     fn submit_file_job(
         &self,
         id: FileId,
-        work: impl FnOnce(&OpenFile) -> io::Result<Done> + Send + 'static,
+        work: impl FnOnce(&OpenFile) -> io::Result<OpOutput> + Send + 'static,
     ) -> OpStatus {
-        let Some(file) = self.file(id) else { return not_open() };
+        let Some(file) = self.get_file(id) else { return not_open_error() };
         let (result_tx, status) = result_channel();
-        let dir = self.dir.clone();
+        let dir = self.data_dir.clone();
         let target = file.clone();
         let job = move || {
-            if !dir.ended.load(Ordering::SeqCst) {
+            if !dir.boot_ended.load(Ordering::SeqCst) {
                 let _ =
                     result_tx.send(work(&target).map_err(|why| with_file_name(&target.name, why)));
             }
         };
-        file.queue.push(&self.io, Box::new(job), false);
+        file.job_queue.push(&self.io_runtime, Box::new(job), false);
         status
     }
 
     /// Queues an fsync behind the file's earlier operations. Later operations do not wait for it to
     /// finish.
-    fn sync(&self, id: FileId) -> OpStatus {
-        let Some(file) = self.file(id) else { return not_open() };
+    fn submit_fsync(&self, id: FileId) -> OpStatus {
+        let Some(file) = self.get_file(id) else { return not_open_error() };
         let (result_tx, status) = result_channel();
-        let dir = self.dir.clone();
+        let dir = self.data_dir.clone();
         let target = file.clone();
         let job = move || {
-            if !dir.ended.load(Ordering::SeqCst) {
+            if !dir.boot_ended.load(Ordering::SeqCst) {
                 // Count the fsync before completing it, so that the caller finds it in the count.
                 let outcome = target.sync().inspect(|()| dir.record_fsync());
                 let outcome = outcome.map_err(|why| with_file_name(&target.name, why));
-                let _ = result_tx.send(outcome.map(|()| Done::Unit));
+                let _ = result_tx.send(outcome.map(|()| OpOutput::Unit));
             }
         };
-        file.queue.push(&self.io, Box::new(job), true);
+        file.job_queue.push(&self.io_runtime, Box::new(job), true);
         status
     }
 
-    fn file(&self, id: FileId) -> Option<Arc<OpenFile>> {
-        locked(&self.dir.state).open.get(&id).cloned()
+    fn get_file(&self, id: FileId) -> Option<Arc<OpenFile>> {
+        lock_ignoring_poison(&self.data_dir.file_table).open_files.get(&id).cloned()
     }
 }
 
-fn result_channel() -> (oneshot::Sender<io::Result<Done>>, OpStatus) {
+fn result_channel() -> (oneshot::Sender<io::Result<OpOutput>>, OpStatus) {
     let (tx, rx) = oneshot::channel();
     let status = async move { rx.await.unwrap_or_else(|_| Err(boot_ended_error())) };
     (tx, OpStatus::Running(Box::pin(status)))
@@ -261,32 +269,38 @@ fn with_file_name(name: &str, why: io::Error) -> io::Error {
     io::Error::new(why.kind(), format!("{name}: {why}"))
 }
 
-fn not_open() -> OpStatus {
+fn not_open_error() -> OpStatus {
     OpStatus::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, "the file is not open")))
 }
 
 impl OpenFile {
     fn new(name: &str, file: File) -> io::Result<OpenFile> {
-        let end = Mutex::new(file.metadata()?.len());
+        let append_offset = Mutex::new(file.metadata()?.len());
         let name = name.to_string();
-        Ok(OpenFile { name, file, queue: Arc::default(), end, poisoned: AtomicBool::new(false) })
+        Ok(OpenFile {
+            name,
+            file,
+            job_queue: Arc::default(),
+            append_offset,
+            poisoned: AtomicBool::new(false),
+        })
     }
 
     fn append(&self, data: &Chunks) -> io::Result<u64> {
         self.check_not_poisoned()?;
-        let mut end = locked(&self.end);
+        let mut end = lock_ignoring_poison(&self.append_offset);
         let at = *end;
-        self.write(at, data).inspect_err(|_| self.roll_back(at))?;
+        self.write_chunks(at, data).inspect_err(|_| self.roll_back_failed_write(at))?;
         *end = at + data.len();
         Ok(at)
     }
 
     fn write_at(&self, extents: &[(u64, Chunks)]) -> io::Result<()> {
         self.check_not_poisoned()?;
-        let mut end = locked(&self.end);
+        let mut end = lock_ignoring_poison(&self.append_offset);
         let mut after = *end;
         for (offset, data) in extents {
-            self.write(*offset, data).inspect_err(|_| self.roll_back(*end))?;
+            self.write_chunks(*offset, data).inspect_err(|_| self.roll_back_failed_write(*end))?;
             after = after.max(offset + data.len());
         }
         *end = after;
@@ -295,7 +309,7 @@ impl OpenFile {
 
     /// Truncates any data that a failed write left after `end`, so that it cannot appear after a
     /// reboot. The caller must hold the `end` lock.
-    fn roll_back(&self, end: u64) {
+    fn roll_back_failed_write(&self, end: u64) {
         let truncated = match self.file.metadata() {
             Ok(found) if found.len() <= end => Ok(()),
             _ => self.file.set_len(end),
@@ -317,7 +331,7 @@ impl OpenFile {
 
     /// Writes the chunks without copying them first. The caller must hold the `end` lock, because
     /// the file cursor is shared.
-    fn write(&self, at: u64, data: &Chunks) -> io::Result<()> {
+    fn write_chunks(&self, at: u64, data: &Chunks) -> io::Result<()> {
         let parts: Vec<&[u8]> = data.parts().map(|part| &part[..]).collect();
         if let [part] = parts[..] {
             return self.file.write_all_at(part, at);
@@ -337,7 +351,7 @@ impl OpenFile {
     }
 
     fn read_at(&self, offset: u64, len: u64) -> io::Result<Chunks> {
-        let end = *locked(&self.end);
+        let end = *lock_ignoring_poison(&self.append_offset);
         let len = len.min(end.saturating_sub(offset)) as usize;
         // Read into uninitialised capacity, to avoid zeroing the buffer first.
         let mut bytes: Vec<u8> = Vec::with_capacity(len);
@@ -354,7 +368,7 @@ impl OpenFile {
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
-        let mut end = locked(&self.end);
+        let mut end = lock_ignoring_poison(&self.append_offset);
         self.file.set_len(len)?;
         *end = len;
         Ok(())
@@ -368,9 +382,10 @@ impl OpenFile {
 
 /// Directory operations. Only one job at a time calls these.
 impl DataDir {
-    fn open(&self, name: &str, mode: OpenMode) -> io::Result<FileId> {
+    fn open_file(&self, name: &str, mode: OpenMode) -> io::Result<FileId> {
         let path = self.resolve(name)?;
-        let shared = locked(&self.state).by_name.get(name).and_then(Weak::upgrade);
+        let shared =
+            lock_ignoring_poison(&self.file_table).by_name.get(name).and_then(Weak::upgrade);
         let file = match shared {
             Some(file) => {
                 if mode == OpenMode::Fresh {
@@ -378,20 +393,20 @@ impl DataDir {
                 }
                 file
             }
-            None => Arc::new(self.open_new(name, &path, mode)?),
+            None => Arc::new(self.open_os_file(name, &path, mode)?),
         };
-        let lock = (mode == OpenMode::Locked).then(|| try_lock(&path)).transpose()?;
-        let mut state = locked(&self.state);
-        state.next += 1;
-        let id = state.next;
-        state.locks.extend(lock.map(|lock| (id, lock)));
+        let lock = (mode == OpenMode::Locked).then(|| try_lock_file(&path)).transpose()?;
+        let mut state = lock_ignoring_poison(&self.file_table);
+        state.last_id += 1;
+        let id = state.last_id;
+        state.lock_fds.extend(lock.map(|lock| (id, lock)));
         state.by_name.retain(|_, file| file.strong_count() > 0);
         state.by_name.insert(name.to_string(), Arc::downgrade(&file));
-        state.open.insert(id, file);
+        state.open_files.insert(id, file);
         Ok(id)
     }
 
-    fn open_new(&self, name: &str, path: &Path, mode: OpenMode) -> io::Result<OpenFile> {
+    fn open_os_file(&self, name: &str, path: &Path, mode: OpenMode) -> io::Result<OpenFile> {
         let may_create = mode != OpenMode::Existing;
         if may_create && !path.try_exists()? {
             self.make_parents(path)?;
@@ -414,7 +429,7 @@ impl DataDir {
         self.make_parents(&new)?;
         fs::rename(&old, &new)?;
         self.mark_parent_unsynced(&old);
-        let mut state = locked(&self.state);
+        let mut state = lock_ignoring_poison(&self.file_table);
         if dirs.is_some() {
             state.on_dir_renamed((&old, &new), (from, to));
             return Ok(());
@@ -431,13 +446,13 @@ impl DataDir {
         let path = self.resolve(name)?;
         fs::remove_file(&path)?;
         self.mark_parent_unsynced(&path);
-        locked(&self.state).by_name.remove(name);
+        lock_ignoring_poison(&self.file_table).by_name.remove(name);
         Ok(())
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        walk(&self.root, &mut |path, is_dir| {
+        walk_dir(&self.root, &mut |path, is_dir| {
             let name = path.strip_prefix(&self.root).ok().and_then(Path::to_str);
             if let Some(name) = name.filter(|n| !is_dir && n.starts_with(prefix)) {
                 names.push(name.to_string());
@@ -448,10 +463,10 @@ impl DataDir {
     }
 
     fn sync_dirs(&self) -> io::Result<()> {
-        let dirs = std::mem::take(&mut locked(&self.state).unsynced_dirs);
+        let dirs = std::mem::take(&mut lock_ignoring_poison(&self.file_table).unsynced_dirs);
         for dir in &dirs {
             if let Err(why) = File::open(dir).and_then(|f| f.sync_all()) {
-                locked(&self.state).unsynced_dirs.extend(dirs);
+                lock_ignoring_poison(&self.file_table).unsynced_dirs.extend(dirs);
                 return Err(why);
             }
             self.record_fsync();
@@ -462,7 +477,7 @@ impl DataDir {
     /// Applies the artificial fsync delay, and counts a successful fsync of a file or directory.
     fn record_fsync(&self) {
         std::thread::sleep(self.fsync_delay);
-        self.syncs.fetch_add(1, Ordering::Relaxed);
+        self.fsync_count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Creates the missing parent directories of `path`, and marks each directory that gains an
@@ -479,7 +494,7 @@ impl DataDir {
 
     fn mark_parent_unsynced(&self, path: &Path) {
         let parent = path.parent().unwrap_or(&self.root).to_path_buf();
-        locked(&self.state).unsynced_dirs.insert(parent);
+        lock_ignoring_poison(&self.file_table).unsynced_dirs.insert(parent);
     }
 
     /// Returns the path of `name` in the data directory. Rejects names that could escape it.
@@ -499,7 +514,7 @@ impl DataDir {
 
 /// Locks an existing file through a new descriptor. The lock belongs to that descriptor, so it also
 /// excludes other descriptors in the same process.
-fn try_lock(path: &Path) -> io::Result<File> {
+fn try_lock_file(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
     let busy = |why| io::Error::new(io::ErrorKind::ResourceBusy, format!("locked: {why}"));
     file.try_lock().map_err(busy)?;
@@ -507,14 +522,14 @@ fn try_lock(path: &Path) -> io::Result<File> {
 }
 
 /// Calls `visit(path, is_dir)` for every file and directory under `dir`.
-fn walk(dir: &Path, visit: &mut impl FnMut(&Path, bool)) -> io::Result<()> {
+fn walk_dir(dir: &Path, visit: &mut impl FnMut(&Path, bool)) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         let path = entry.path();
         if kind.is_dir() {
             visit(&path, true);
-            walk(&path, visit)?;
+            walk_dir(&path, visit)?;
         } else if kind.is_file() {
             visit(&path, false);
         }

@@ -9,15 +9,15 @@ use crate::backend::MemoryOp;
 
 /// The sizes of the current reservations, by id.
 #[derive(Default)]
-pub(super) struct Reservations {
-    total: u64,
+pub(super) struct MemoryReservations {
+    total_bytes: u64,
     last_id: u64,
-    bytes: HashMap<u64, u64>,
+    bytes_by_id: HashMap<u64, u64>,
 }
 
-impl Reservations {
+impl MemoryReservations {
     /// Handles a [`MemoryOp`].
-    pub(super) fn handle(&mut self, op: MemoryOp) -> io::Result<u64> {
+    pub(super) fn handle_op(&mut self, op: MemoryOp) -> io::Result<u64> {
         let (claim, bytes) = match op {
             MemoryOp::Claim { bytes, .. } => {
                 self.last_id += 1;
@@ -25,14 +25,14 @@ impl Reservations {
             }
             MemoryOp::Resize { claim, bytes } => (claim, bytes),
             MemoryOp::Release { claim } => {
-                self.total -= self.bytes.remove(&claim).unwrap_or_default();
+                self.total_bytes -= self.bytes_by_id.remove(&claim).unwrap_or_default();
                 return Ok(0);
             }
             MemoryOp::Allocate { .. } => return Ok(0),
-            MemoryOp::Used => return Ok(self.total),
+            MemoryOp::Used => return Ok(self.total_bytes),
         };
-        self.total += bytes;
-        self.total -= self.bytes.insert(claim, bytes).unwrap_or_default();
+        self.total_bytes += bytes;
+        self.total_bytes -= self.bytes_by_id.insert(claim, bytes).unwrap_or_default();
         Ok(claim)
     }
 }

@@ -10,7 +10,7 @@
 //! keeps any partial frame. A frame's buffer grows as its bytes arrive ([`inbox`]), and a started
 //! frame must be complete within a timeout.
 //!
-//! `Style::Datagram` also uses TCP, but the connecting side drops frames that do not fit in the
+//! `DeliveryMode::Datagram` also uses TCP, but the connecting side drops frames that do not fit in the
 //! window instead of waiting. Frames may be lost, but are never corrupted. The accepting side does
 //! not know the style, so it waits.
 //!
@@ -47,8 +47,8 @@ use tokio_real::runtime::Handle;
 use tokio_real::sync::{Mutex as AsyncMutex, Notify, oneshot, watch};
 use tokio_real::time::{sleep, timeout};
 
-use super::{Bounds, Limits, OpStatus, boot_ended_error, locked};
-use crate::backend::{Close, ConnId, Done, ListenerId, Op, Style, TrySendError};
+use super::{ListenerLimits, NetLimits, OpStatus, boot_ended_error, lock_ignoring_poison};
+use crate::backend::{CloseMode, ConnId, DeliveryMode, ListenerId, Op, OpOutput, TrySendError};
 use crate::{Addr, Chunks};
 use accept_error::is_per_connection_error;
 use admission::{BufferLimits, ConnLimiter, ConnSlot, Evictable, LargeFramePermit};
@@ -56,57 +56,73 @@ use inbox::Inbox;
 use outbox::{BlockedSend, Outbox, WriterAction, write_all};
 
 /// How long to drain the unread input of a closed connection.
-const LINGER: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The buffer size for draining unread input.
 const DRAIN_BUFFER_LEN: usize = 16 << 10;
 
 #[derive(Default)]
-struct Table {
-    next: u64,
-    conns: HashMap<ConnId, Arc<Conn>>,
+struct SocketTable {
+    last_id: u64,
+    conns: HashMap<ConnId, Arc<TcpConn>>,
     listeners: HashMap<ListenerId, Arc<ListenerState>>,
 }
 
 struct ListenerState {
     addr: Addr,
     socket: TcpListener,
-    limits: Limits,
-    limiter: ConnLimiter<Conn>,
+    limits: NetLimits,
+    limiter: ConnLimiter<TcpConn>,
 }
 
-pub(super) struct Sockets {
-    limits: Limits,
+pub(super) struct NetBackend {
+    limits: NetLimits,
     /// The limits of individual listeners.
-    bounds: Vec<(Addr, Bounds)>,
-    io: Handle,
-    table: Mutex<Table>,
+    listener_limits: Vec<(Addr, ListenerLimits)>,
+    io_runtime: Handle,
+    socket_table: Mutex<SocketTable>,
     /// Limits the number of outgoing connections.
-    outgoing: ConnLimiter<Conn>,
+    outgoing_limiter: ConnLimiter<TcpConn>,
 }
 
-impl Sockets {
-    pub(super) fn new(limits: Limits, bounds: Vec<(Addr, Bounds)>, io: Handle) -> Arc<Sockets> {
-        let buffer_limits = BufferLimits { unverified: 0, verified: u64::MAX, large_frames: None };
-        let outgoing = ConnLimiter::new(limits.connections, buffer_limits);
-        Arc::new(Sockets { limits, bounds, io, table: Mutex::default(), outgoing })
+impl NetBackend {
+    pub(super) fn new(
+        limits: NetLimits,
+        listener_limits: Vec<(Addr, ListenerLimits)>,
+        io_runtime: Handle,
+    ) -> Arc<NetBackend> {
+        let buffer_limits = BufferLimits {
+            unverified_conn_bytes: 0,
+            verified_conn_bytes: u64::MAX,
+            large_frame_bytes: None,
+        };
+        let outgoing_limiter = ConnLimiter::new(limits.max_connections, buffer_limits);
+        Arc::new(NetBackend {
+            limits,
+            listener_limits,
+            io_runtime,
+            socket_table: Mutex::default(),
+            outgoing_limiter,
+        })
     }
 
-    pub(super) fn start(self: &Arc<Sockets>, op: Op) -> OpStatus {
+    pub(super) fn start_op(self: &Arc<NetBackend>, op: Op) -> OpStatus {
         let sockets = self.clone();
         match op {
             Op::Listen { addr } => OpStatus::Running(Box::pin(sockets.listen(addr))),
             Op::Dial { addr, within, style } => {
                 OpStatus::Running(Box::pin(sockets.dial(addr, within, style)))
             }
-            Op::Accept { listener } => match locked(&self.table).listeners.get(&listener) {
-                Some(listener) => OpStatus::Running(Box::pin(sockets.accept(listener.clone()))),
-                None => OpStatus::Ready(Err(io::ErrorKind::NotConnected.into())),
-            },
-            Op::Send { conn, frame, .. } => match self.conn(conn) {
+            Op::Accept { listener } => {
+                match lock_ignoring_poison(&self.socket_table).listeners.get(&listener) {
+                    Some(listener) => OpStatus::Running(Box::pin(sockets.accept(listener.clone()))),
+                    None => OpStatus::Ready(Err(io::ErrorKind::NotConnected.into())),
+                }
+            }
+            Op::Send { conn, frame, .. } => match self.get_conn(conn) {
                 Some(conn) => conn.send(frame),
                 None => OpStatus::Ready(Err(io::ErrorKind::NotConnected.into())),
             },
-            Op::Recv { conn } => match self.conn(conn) {
+            Op::Recv { conn } => match self.get_conn(conn) {
                 Some(conn) => OpStatus::Running(Box::pin(conn.recv())),
                 None => OpStatus::Ready(Err(io::ErrorKind::NotConnected.into())),
             },
@@ -117,89 +133,100 @@ impl Sockets {
     }
 
     pub(super) fn try_send(&self, conn: ConnId, frame: Chunks) -> Result<(), TrySendError> {
-        self.conn(conn).ok_or(TrySendError::Closed)?.try_send(frame)
+        self.get_conn(conn).ok_or(TrySendError::Closed)?.try_send(frame)
     }
 
-    pub(super) fn close(&self, id: ConnId, how: Close) {
-        let Some(conn) = self.conn(id) else { return };
+    pub(super) fn close_conn(&self, id: ConnId, how: CloseMode) {
+        let Some(conn) = self.get_conn(id) else { return };
         if conn.close(how) {
-            locked(&self.table).conns.remove(&id);
+            lock_ignoring_poison(&self.socket_table).conns.remove(&id);
         }
     }
 
     /// Sets Linux's `TCP_USER_TIMEOUT`, which is in milliseconds.
-    pub(super) fn give_up_after(&self, id: ConnId, timeout_after: Duration) {
-        let Some(read) = self.conn(id).and_then(|conn| locked(&conn.read).clone()) else { return };
+    pub(super) fn set_tcp_user_timeout(&self, id: ConnId, timeout_after: Duration) {
+        let Some(read) =
+            self.get_conn(id).and_then(|conn| lock_ignoring_poison(&conn.read_half).clone())
+        else {
+            return;
+        };
         let millis = timeout_after.as_millis().clamp(1, i32::MAX as u128) as u32;
         // This can only fail for a value that is out of range.
         let _ = set_tcp_user_timeout(AsRef::<TcpStream>::as_ref(&*read), millis);
     }
 
     pub(super) fn close_listener(&self, id: ListenerId) {
-        let closed = locked(&self.table).listeners.remove(&id);
+        let closed = lock_ignoring_poison(&self.socket_table).listeners.remove(&id);
         drop(closed);
     }
 
     pub(super) fn listens_at(&self, addr: &Addr) -> bool {
-        locked(&self.table).listeners.values().any(|listening| listening.addr == *addr)
+        lock_ignoring_poison(&self.socket_table)
+            .listeners
+            .values()
+            .any(|listening| listening.addr == *addr)
     }
 
     /// Returns whether any connection has frames that the kernel has not yet accepted.
     pub(super) fn has_unsent_frames(&self) -> bool {
-        locked(&self.table).conns.values().any(|conn| locked(&conn.out).queued > 0)
+        lock_ignoring_poison(&self.socket_table)
+            .conns
+            .values()
+            .any(|conn| lock_ignoring_poison(&conn.outbox).queued_bytes > 0)
     }
 
     pub(super) fn close_all(&self) {
-        let table = std::mem::take(&mut *locked(&self.table));
+        let table = std::mem::take(&mut *lock_ignoring_poison(&self.socket_table));
         drop(table);
     }
 
-    fn conn(&self, id: ConnId) -> Option<Arc<Conn>> {
-        locked(&self.table).conns.get(&id).cloned()
+    fn get_conn(&self, id: ConnId) -> Option<Arc<TcpConn>> {
+        lock_ignoring_poison(&self.socket_table).conns.get(&id).cloned()
     }
 
-    async fn listen(self: Arc<Sockets>, addr: Addr) -> io::Result<Done> {
+    async fn listen(self: Arc<NetBackend>, addr: Addr) -> io::Result<OpOutput> {
         let socket = TcpListener::bind(&*addr.0)
             .await
             .map_err(|why| io::Error::new(why.kind(), format!("cannot listen on {addr}: {why}")))?;
-        let bounds = self.bounds.iter().find(|(at, _)| *at == addr).map(|(_, bounds)| *bounds);
+        let bounds =
+            self.listener_limits.iter().find(|(at, _)| *at == addr).map(|(_, bounds)| *bounds);
         let mut limits = self.limits;
         // The buffer limit for connections that have not yet sent a complete frame fits one frame
         // of the maximum length.
         let mut buffer_limits = BufferLimits {
-            unverified: 4 + limits.max_received,
-            verified: u64::MAX,
-            large_frames: None,
+            unverified_conn_bytes: 4 + limits.max_received_frame_len,
+            verified_conn_bytes: u64::MAX,
+            large_frame_bytes: None,
         };
         if let Some(bounds) = bounds {
-            limits.connections = limits.connections.min(bounds.connections);
-            limits.max_received = limits.max_received.min(bounds.frame);
-            limits.window = limits.window.min(bounds.window);
-            let max_wire_len = 4 + limits.max_received;
+            limits.max_connections = limits.max_connections.min(bounds.connections);
+            limits.max_received_frame_len = limits.max_received_frame_len.min(bounds.frame);
+            limits.send_window_bytes = limits.send_window_bytes.min(bounds.window);
+            let max_wire_len = 4 + limits.max_received_frame_len;
             let all = bounds.unfinished.max(max_wire_len);
-            let large_frames = Some((all / 2).max(max_wire_len));
+            let large_frame_bytes = Some((all / 2).max(max_wire_len));
             buffer_limits = BufferLimits {
-                unverified: (all / 4).max(max_wire_len),
-                verified: all,
-                large_frames,
+                unverified_conn_bytes: (all / 4).max(max_wire_len),
+                verified_conn_bytes: all,
+                large_frame_bytes,
             };
         }
-        let limiter = ConnLimiter::new(limits.connections, buffer_limits);
-        let mut table = locked(&self.table);
-        table.next += 1;
-        let id = table.next;
+        let limiter = ConnLimiter::new(limits.max_connections, buffer_limits);
+        let mut table = lock_ignoring_poison(&self.socket_table);
+        table.last_id += 1;
+        let id = table.last_id;
         table.listeners.insert(id, Arc::new(ListenerState { addr, socket, limiter, limits }));
-        Ok(Done::Number(id))
+        Ok(OpOutput::Number(id))
     }
 
-    async fn accept(self: Arc<Sockets>, listening: Arc<ListenerState>) -> io::Result<Done> {
+    async fn accept(self: Arc<NetBackend>, listening: Arc<ListenerState>) -> io::Result<OpOutput> {
         loop {
             match listening.socket.accept().await {
                 Ok((stream, peer)) => {
                     if let Some(slot) = listening.limiter.admit_incoming() {
-                        let style = Style::Stream;
+                        let style = DeliveryMode::Stream;
                         let limits = listening.limits;
-                        let (done, conn) = self.register((stream, peer), style, limits, slot);
+                        let (done, conn) = self.register_conn((stream, peer), style, limits, slot);
                         listening.limiter.track_unverified(&conn);
                         return Ok(done);
                     }
@@ -222,76 +249,78 @@ impl Sockets {
     }
 
     async fn dial(
-        self: Arc<Sockets>,
+        self: Arc<NetBackend>,
         addr: Addr,
         within: Duration,
-        style: Style,
-    ) -> io::Result<Done> {
-        let Some(slot) = self.outgoing.admit_outgoing() else {
+        style: DeliveryMode,
+    ) -> io::Result<OpOutput> {
+        let Some(slot) = self.outgoing_limiter.admit_outgoing() else {
             return Err(io::Error::new(
                 io::ErrorKind::QuotaExceeded,
                 "too many outgoing connections",
             ));
         };
         let stream = timeout(within, TcpStream::connect(&*addr.0)).await.map_err(|_| {
-            let text =
-                format!("connecting to {addr} timed out after {}", crate::unit::show(within));
+            let text = format!(
+                "connecting to {addr} timed out after {}",
+                crate::unit::show_duration(within)
+            );
             io::Error::new(io::ErrorKind::TimedOut, text)
         })?;
         let unreachable =
             |why: io::Error| io::Error::new(why.kind(), format!("cannot reach {addr}: {why}"));
         let stream = stream.map_err(unreachable)?;
         let peer = stream.peer_addr().map_err(unreachable)?;
-        Ok(self.register((stream, peer), style, self.limits, slot).0)
+        Ok(self.register_conn((stream, peer), style, self.limits, slot).0)
     }
 
     /// Registers a connection and starts its writer task. If the connection is already broken, its
     /// first use reports the error.
-    fn register(
+    fn register_conn(
         &self,
         (stream, peer): (TcpStream, SocketAddr),
-        style: Style,
-        limits: Limits,
-        slot: ConnSlot,
-    ) -> (Done, Arc<Conn>) {
+        delivery_mode: DeliveryMode,
+        limits: NetLimits,
+        limiter_slot: ConnSlot,
+    ) -> (OpOutput, Arc<TcpConn>) {
         let _ = stream.set_nodelay(true);
         let (read, write) = stream.into_split();
-        let conn = Arc::new(Conn {
+        let conn = Arc::new(TcpConn {
             peer,
-            style,
+            delivery_mode,
             limits,
-            read: Mutex::new(Some(Arc::new(read))),
+            read_half: Mutex::new(Some(Arc::new(read))),
             inbox: AsyncMutex::default(),
-            out: Mutex::default(),
-            wake: Notify::new(),
+            outbox: Mutex::default(),
+            wake_writer: Notify::new(),
             aborted: watch::channel(false).0,
-            slot,
+            limiter_slot,
         });
-        self.io.spawn(conn.clone().run_writer(write));
-        let mut table = locked(&self.table);
-        table.next += 1;
-        let id = table.next;
+        self.io_runtime.spawn(conn.clone().run_writer(write));
+        let mut table = lock_ignoring_poison(&self.socket_table);
+        table.last_id += 1;
+        let id = table.last_id;
         table.conns.insert(id, conn.clone());
-        (Done::Conn(id, peer.to_string()), conn)
+        (OpOutput::Conn(id, peer.to_string()), conn)
     }
 }
 
-struct Conn {
+struct TcpConn {
     peer: SocketAddr,
-    style: Style,
-    limits: Limits,
-    read: Mutex<Option<Arc<OwnedReadHalf>>>,
+    delivery_mode: DeliveryMode,
+    limits: NetLimits,
+    read_half: Mutex<Option<Arc<OwnedReadHalf>>>,
     inbox: AsyncMutex<Inbox>,
-    out: Mutex<Outbox>,
+    outbox: Mutex<Outbox>,
     /// Wakes the writer task.
-    wake: Notify,
+    wake_writer: Notify,
     aborted: watch::Sender<bool>,
-    slot: ConnSlot,
+    limiter_slot: ConnSlot,
 }
 
-impl Evictable for Conn {
-    fn slot(&self) -> &ConnSlot {
-        &self.slot
+impl Evictable for TcpConn {
+    fn limiter_slot(&self) -> &ConnSlot {
+        &self.limiter_slot
     }
 
     fn evict(&self) {
@@ -301,83 +330,83 @@ impl Evictable for Conn {
     }
 }
 
-impl Conn {
+impl TcpConn {
     fn send(&self, frame: Chunks) -> OpStatus {
-        if frame.len() > self.limits.max_frame {
+        if frame.len() > self.limits.max_sent_frame_len {
             let text = format!(
                 "a frame of {} bytes exceeds the limit of {}",
                 frame.len(),
-                self.limits.max_frame
+                self.limits.max_sent_frame_len
             );
             return OpStatus::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, text)));
         }
-        let mut out = locked(&self.out);
-        if let Some(kind) = out.failed {
+        let mut out = lock_ignoring_poison(&self.outbox);
+        if let Some(kind) = out.error_kind {
             return OpStatus::Ready(Err(kind.into()));
         }
         if out.half_closed {
             return OpStatus::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let Err(frame) = out.offer(frame, self.limits.window) else {
-            self.wake.notify_one();
-            return OpStatus::Ready(Ok(Done::Unit));
+        let Err(frame) = out.try_enqueue(frame, self.limits.send_window_bytes) else {
+            self.wake_writer.notify_one();
+            return OpStatus::Ready(Ok(OpOutput::Unit));
         };
-        if self.style == Style::Datagram {
-            return OpStatus::Ready(Ok(Done::Unit));
+        if self.delivery_mode == DeliveryMode::Datagram {
+            return OpStatus::Ready(Ok(OpOutput::Unit));
         }
-        let (accepted, accepted_rx) = oneshot::channel();
-        out.waiting.push_back(BlockedSend { frame, accepted });
+        let (result_tx, accepted_rx) = oneshot::channel();
+        out.blocked_sends.push_back(BlockedSend { frame, result_tx });
         OpStatus::Running(Box::pin(async move {
             accepted_rx.await.unwrap_or_else(|_| Err(boot_ended_error()))
         }))
     }
 
     fn try_send(&self, frame: Chunks) -> Result<(), TrySendError> {
-        if frame.len() > self.limits.max_frame {
+        if frame.len() > self.limits.max_sent_frame_len {
             // The frame can never be sent, because the peer would reset the connection on receiving
             // it.
             self.abort(io::ErrorKind::InvalidInput);
             return Err(TrySendError::Closed);
         }
-        let mut out = locked(&self.out);
-        if out.failed.is_some() || out.half_closed {
+        let mut out = lock_ignoring_poison(&self.outbox);
+        if out.error_kind.is_some() || out.half_closed {
             return Err(TrySendError::Closed);
         }
-        out.offer(frame, self.limits.window).map_err(|_| TrySendError::Full)?;
-        self.wake.notify_one();
+        out.try_enqueue(frame, self.limits.send_window_bytes).map_err(|_| TrySendError::Full)?;
+        self.wake_writer.notify_one();
         Ok(())
     }
 
     /// Closes one or both halves. Returns true once both are closed.
-    fn close(&self, how: Close) -> bool {
+    fn close(&self, how: CloseMode) -> bool {
         match how {
-            Close::Abort => self.abort(io::ErrorKind::ConnectionAborted),
-            Close::Half => locked(&self.out).half_closed = true,
-            Close::Reader => locked(&self.out).reader_closed = true,
+            CloseMode::Abort => self.abort(io::ErrorKind::ConnectionAborted),
+            CloseMode::Half => lock_ignoring_poison(&self.outbox).half_closed = true,
+            CloseMode::Reader => lock_ignoring_poison(&self.outbox).reader_closed = true,
         }
         // No more frames will be read, so release any large-frame permit.
-        if how != Close::Half
+        if how != CloseMode::Half
             && let Ok(mut inbox) = self.inbox.try_lock()
         {
-            inbox.permit = None;
+            inbox.large_frame_permit = None;
         }
-        self.wake.notify_one();
-        let out = locked(&self.out);
+        self.wake_writer.notify_one();
+        let out = lock_ignoring_poison(&self.outbox);
         out.half_closed && out.reader_closed
     }
 
     /// Resets the connection by closing its socket with a linger time of zero. The socket closes
     /// once the reader and the writer, which are both woken here, have dropped it.
     fn abort(&self, kind: io::ErrorKind) {
-        if let Some(read) = locked(&self.read).take() {
+        if let Some(read) = lock_ignoring_poison(&self.read_half).take() {
             let _ = AsRef::<TcpStream>::as_ref(&*read).set_zero_linger();
         }
-        let mut out = locked(&self.out);
+        let mut out = lock_ignoring_poison(&self.outbox);
         out.half_closed = true;
         out.fail(kind);
         drop(out);
         self.aborted.send_replace(true);
-        self.slot.release();
+        self.limiter_slot.release();
     }
 
     /// Resets the connection because of the peer's behaviour, logs the reason, and returns it as an
@@ -388,34 +417,36 @@ impl Conn {
         io::Error::new(kind, why)
     }
 
-    async fn recv(self: Arc<Conn>) -> io::Result<Done> {
+    async fn recv(self: Arc<TcpConn>) -> io::Result<OpOutput> {
         let mut inbox = self.inbox.lock().await;
         if inbox.frame_len() == 0 {
-            inbox.permit = None;
+            inbox.large_frame_permit = None;
         }
         loop {
-            match inbox.take_frame(self.limits.max_received) {
+            match inbox.take_frame(self.limits.max_received_frame_len) {
                 Ok(Some(frame)) => {
-                    self.slot.on_complete_frame();
-                    return Ok(Done::Frame(Some(frame)));
+                    self.limiter_slot.on_complete_frame();
+                    return Ok(OpOutput::Frame(Some(frame)));
                 }
-                Ok(None) if inbox.ended => return Ok(Done::Frame(None)),
+                Ok(None) if inbox.reached_eof => return Ok(OpOutput::Frame(None)),
                 Ok(None) => {}
                 Err(why) => return Err(self.disconnect_peer(why.kind(), &why.to_string())),
             }
-            let read = locked(&self.read).clone();
-            let Some(read) = read else { return Err(self.failure()) };
-            let time_left = inbox.time_left(self.limits.frame_timeout);
-            if inbox.permit.is_none()
-                && let Some(permit) = self.slot.acquire_permit(inbox.frame_len())
+            let read = lock_ignoring_poison(&self.read_half).clone();
+            let Some(read) = read else { return Err(self.failure_error()) };
+            let time_left = inbox.frame_time_left(self.limits.frame_timeout);
+            if inbox.large_frame_permit.is_none()
+                && let Some(permit) =
+                    self.limiter_slot.acquire_large_frame_permit(inbox.frame_len())
             {
-                inbox.permit = self.await_permit(permit, time_left.unwrap_or_default()).await?;
+                inbox.large_frame_permit =
+                    self.await_large_frame_permit(permit, time_left.unwrap_or_default()).await?;
             }
-            let time_left = inbox.time_left(self.limits.frame_timeout);
+            let time_left = inbox.frame_time_left(self.limits.frame_timeout);
             let wait_timer = inbox.start_wait_timer();
             tokio_real::select! {
                 biased;
-                () = self.wait_for_abort() => return Err(self.failure()),
+                () = self.wait_for_abort() => return Err(self.failure_error()),
                 ready = read.readable() => drop(ready?),
                 () = sleep(time_left.unwrap_or_default()), if time_left.is_some() => {
                     let text = "timed out waiting for the rest of a frame";
@@ -424,10 +455,10 @@ impl Conn {
             }
             drop(wait_timer);
             inbox.reserve_for_read();
-            match read.try_read_buf(&mut inbox.bytes) {
+            match read.try_read_buf(&mut inbox.buffer) {
                 Ok(0) => self.handle_eof(&mut inbox)?,
-                Ok(_) if inbox.permit.is_some() => {}
-                Ok(read) if self.slot.add_buffered(read) => {}
+                Ok(_) if inbox.large_frame_permit.is_some() => {}
+                Ok(read) if self.limiter_slot.charge_buffered_bytes(read) => {}
                 Ok(_) => {
                     let text = "the listener's buffer limit for incomplete frames was exceeded";
                     return Err(self.disconnect_peer(io::ErrorKind::QuotaExceeded, text));
@@ -439,14 +470,14 @@ impl Conn {
     }
 
     /// Waits for a permit to receive the rest of a large frame.
-    async fn await_permit(
+    async fn await_large_frame_permit(
         &self,
         permit: impl Future<Output = Option<LargeFramePermit>>,
         within: Duration,
     ) -> io::Result<Option<LargeFramePermit>> {
         tokio_real::select! {
             biased;
-            () = self.wait_for_abort() => Err(self.failure()),
+            () = self.wait_for_abort() => Err(self.failure_error()),
             permit = permit => Ok(permit),
             () = sleep(within) => {
                 let text = "timed out waiting for buffer space for a large frame: too many are queued";
@@ -459,20 +490,23 @@ impl Conn {
         // The kernel reports a connection error only once. If the writer received it, this EOF is
         // not a graceful close. A broken pipe is the exception, because it means that the peer had
         // already closed.
-        let failed = locked(&self.out).failed;
+        let failed = lock_ignoring_poison(&self.outbox).error_kind;
         if let Some(kind) = failed.filter(|kind| *kind != io::ErrorKind::BrokenPipe) {
             return Err(kind.into());
         }
-        if !inbox.bytes.is_empty() {
+        if !inbox.buffer.is_empty() {
             let text = "the connection closed in the middle of a frame";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
         }
-        inbox.ended = true;
+        inbox.reached_eof = true;
         Ok(())
     }
 
-    fn failure(&self) -> io::Error {
-        locked(&self.out).failed.unwrap_or(io::ErrorKind::ConnectionAborted).into()
+    fn failure_error(&self) -> io::Error {
+        lock_ignoring_poison(&self.outbox)
+            .error_kind
+            .unwrap_or(io::ErrorKind::ConnectionAborted)
+            .into()
     }
 
     async fn wait_for_abort(&self) {
@@ -481,45 +515,45 @@ impl Conn {
     }
 
     /// The writer task, which runs until the connection is closed or broken.
-    async fn run_writer(self: Arc<Conn>, mut write: OwnedWriteHalf) {
+    async fn run_writer(self: Arc<TcpConn>, mut write: OwnedWriteHalf) {
         let outcome = tokio_real::select! {
             biased;
             () = self.wait_for_abort() => Ok(()),
-            outcome = self.pump(&mut write) => outcome,
+            outcome = self.write_until_closed(&mut write) => outcome,
         };
         if let Err(why) = outcome {
-            locked(&self.out).fail(why.kind());
+            lock_ignoring_poison(&self.outbox).fail(why.kind());
         }
         // Dropping the write half would send a FIN. By now, either a FIN has been sent or a reset
         // will follow.
         write.forget();
     }
 
-    async fn pump(&self, write: &mut OwnedWriteHalf) -> io::Result<()> {
+    async fn write_until_closed(&self, write: &mut OwnedWriteHalf) -> io::Result<()> {
         loop {
-            let next = locked(&self.out).next_action();
+            let next = lock_ignoring_poison(&self.outbox).next_action();
             match next {
                 WriterAction::Write(parts, frames_bytes) => {
                     write_all(write, parts).await?;
-                    let mut out = locked(&self.out);
-                    out.queued = out.queued.saturating_sub(frames_bytes);
-                    out.admit(self.limits.window);
+                    let mut out = lock_ignoring_poison(&self.outbox);
+                    out.queued_bytes = out.queued_bytes.saturating_sub(frames_bytes);
+                    out.admit_blocked_sends(self.limits.send_window_bytes);
                 }
-                WriterAction::Wait => self.wake.notified().await,
-                WriterAction::Finish => break,
+                WriterAction::Wait => self.wake_writer.notified().await,
+                WriterAction::HalfClose => break,
             }
         }
         write.shutdown().await?;
-        while !locked(&self.out).reader_closed {
-            self.wake.notified().await;
+        while !lock_ignoring_poison(&self.outbox).reader_closed {
+            self.wake_writer.notified().await;
         }
-        let _ = timeout(LINGER, self.discard()).await;
+        let _ = timeout(DRAIN_TIMEOUT, self.drain_input()).await;
         Ok(())
     }
 
     /// Reads and discards input until EOF.
-    async fn discard(&self) -> io::Result<()> {
-        let read = locked(&self.read).clone();
+    async fn drain_input(&self) -> io::Result<()> {
+        let read = lock_ignoring_poison(&self.read_half).clone();
         let Some(read) = read else { return Ok(()) };
         let mut buffer = vec![0; DRAIN_BUFFER_LEN];
         loop {

@@ -9,37 +9,42 @@ use std::sync::{Arc, Mutex};
 
 use tokio_real::runtime::Handle;
 
-use super::locked;
+use super::lock_ignoring_poison;
 
-pub(super) type Job = Box<dyn FnOnce() + Send>;
+pub(super) type BlockingJob = Box<dyn FnOnce() + Send>;
 
 /// Jobs that run sequentially on the blocking pool. The queue uses a thread only while it has jobs.
 /// A job marked as concurrent lets later jobs start while it runs.
 #[derive(Default)]
-pub(super) struct Queue(Mutex<(bool, VecDeque<(Job, Concurrent)>)>);
+pub(super) struct SerialJobQueue(Mutex<(bool, VecDeque<(BlockingJob, IsConcurrent)>)>);
 
 /// Whether later jobs may start while this job is running.
-pub(super) type Concurrent = bool;
+pub(super) type IsConcurrent = bool;
 
-impl Queue {
-    pub(super) fn push(self: &Arc<Queue>, io: &Handle, job: Job, concurrent: Concurrent) {
-        let mut state = locked(&self.0);
+impl SerialJobQueue {
+    pub(super) fn push(
+        self: &Arc<SerialJobQueue>,
+        io: &Handle,
+        job: BlockingJob,
+        concurrent: IsConcurrent,
+    ) {
+        let mut state = lock_ignoring_poison(&self.0);
         state.1.push_back((job, concurrent));
         if !std::mem::replace(&mut state.0, true) {
             self.spawn_worker(io);
         }
     }
 
-    fn spawn_worker(self: &Arc<Queue>, io: &Handle) {
+    fn spawn_worker(self: &Arc<SerialJobQueue>, io: &Handle) {
         let queue = self.clone();
         let worker_io = io.clone();
-        drop(io.spawn_blocking(move || queue.run(&worker_io)));
+        drop(io.spawn_blocking(move || queue.run_worker(&worker_io)));
     }
 
-    fn run(self: &Arc<Queue>, io: &Handle) {
+    fn run_worker(self: &Arc<SerialJobQueue>, io: &Handle) {
         loop {
             let (job, concurrent) = {
-                let mut state = locked(&self.0);
+                let mut state = lock_ignoring_poison(&self.0);
                 let job = state.1.pop_front();
                 if job.as_ref().is_none_or(|(_, concurrent)| *concurrent) {
                     state.0 = !state.1.is_empty();

@@ -15,82 +15,82 @@ use tokio_real::runtime::{Builder, Handle};
 use tokio_real::sync::{Notify, oneshot, watch};
 use tokio_real::task::AbortHandle;
 
-use super::{OpStatus, locked};
-use crate::backend::{BoxFuture, Done, TaskId, ThreadId};
+use super::{OpStatus, lock_ignoring_poison};
+use crate::backend::{BoxFuture, OpOutput, TaskId, ThreadId};
 
 /// The placeholder thread id that is returned after the machine has shut down.
-const NO_THREAD: ThreadId = ThreadId::MAX;
+const PLACEHOLDER_THREAD_ID: ThreadId = ThreadId::MAX;
 
-struct Worker {
+struct WorkerThread {
     name: &'static str,
     runtime: Handle,
-    quit: Arc<Notify>,
-    ended: mpsc::Receiver<()>,
-    id: std::thread::ThreadId,
+    quit_signal: Arc<Notify>,
+    ended_rx: mpsc::Receiver<()>,
+    os_thread_id: std::thread::ThreadId,
 }
 
 struct TaskEntry {
-    abort: Option<AbortHandle>,
-    ended: Option<oneshot::Receiver<()>>,
+    abort_handle: Option<AbortHandle>,
+    ended_rx: Option<oneshot::Receiver<()>>,
 }
 
-type Tasks = Arc<Mutex<HashMap<TaskId, TaskEntry>>>;
+type TaskTable = Arc<Mutex<HashMap<TaskId, TaskEntry>>>;
 
 pub(super) struct ExecutorThreads {
-    host: String,
+    host_name: String,
     /// `None` once the machine has shut down.
-    workers: Mutex<Option<Vec<Worker>>>,
+    workers: Mutex<Option<Vec<WorkerThread>>>,
     /// The OS thread ids of all workers, which are kept after shutdown.
-    thread_ids: Mutex<Vec<std::thread::ThreadId>>,
-    tasks: Tasks,
-    next_task: AtomicU64,
-    panics: Arc<Mutex<Vec<String>>>,
-    stop: watch::Sender<bool>,
+    os_thread_ids: Mutex<Vec<std::thread::ThreadId>>,
+    tasks: TaskTable,
+    next_task_id: AtomicU64,
+    panic_messages: Arc<Mutex<Vec<String>>>,
+    stop_requested: watch::Sender<bool>,
 }
 
 /// Removes a task from the table when its future is dropped for any reason.
 struct TaskGuard {
-    tasks: Tasks,
+    tasks: TaskTable,
     id: TaskId,
-    _ended: oneshot::Sender<()>,
+    _ended_tx: oneshot::Sender<()>,
 }
 
 impl Drop for TaskGuard {
     fn drop(&mut self) {
-        let entry = locked(&self.tasks).remove(&self.id);
+        let entry = lock_ignoring_poison(&self.tasks).remove(&self.id);
         drop(entry);
     }
 }
 
 impl ExecutorThreads {
-    pub(super) fn new(host: String, stop: watch::Sender<bool>) -> ExecutorThreads {
+    pub(super) fn new(host_name: String, stop_requested: watch::Sender<bool>) -> ExecutorThreads {
         ExecutorThreads {
-            host,
+            host_name,
             workers: Mutex::new(Some(Vec::new())),
-            thread_ids: Mutex::default(),
-            tasks: Tasks::default(),
-            next_task: AtomicU64::new(1),
-            panics: Arc::default(),
-            stop,
+            os_thread_ids: Mutex::default(),
+            tasks: TaskTable::default(),
+            next_task_id: AtomicU64::new(1),
+            panic_messages: Arc::default(),
+            stop_requested,
         }
     }
 
     /// Returns whether the calling thread is one of this machine's workers.
     pub(super) fn is_worker_thread(&self) -> bool {
-        locked(&self.thread_ids).contains(&std::thread::current().id())
+        lock_ignoring_poison(&self.os_thread_ids).contains(&std::thread::current().id())
     }
 
-    pub(super) fn panics(&self) -> Vec<String> {
-        locked(&self.panics).clone()
+    pub(super) fn panic_messages(&self) -> Vec<String> {
+        lock_ignoring_poison(&self.panic_messages).clone()
     }
 
     /// Returns the thread with this name, starting it if necessary.
     ///
     /// # Panics
     /// If the operating system cannot create a thread.
-    pub(super) fn get_or_spawn(&self, name: &'static str) -> ThreadId {
-        let mut workers = locked(&self.workers);
-        let Some(workers) = workers.as_mut() else { return NO_THREAD };
+    pub(super) fn get_or_spawn_thread(&self, name: &'static str) -> ThreadId {
+        let mut workers = lock_ignoring_poison(&self.workers);
+        let Some(workers) = workers.as_mut() else { return PLACEHOLDER_THREAD_ID };
         if let Some(index) = workers.iter().position(|w| w.name == name) {
             return index as ThreadId;
         }
@@ -98,80 +98,91 @@ impl ExecutorThreads {
             Builder::new_current_thread().build().expect("failed to build the thread's runtime");
         let handle = runtime.handle().clone();
         let quit = Arc::new(Notify::new());
-        let (ended_tx, ended) = mpsc::channel();
+        let (ended_tx, ended_rx) = mpsc::channel();
         let quit_signal = quit.clone();
-        let thread = std::thread::Builder::new().name(format!("{}/{name}", self.host));
+        let thread = std::thread::Builder::new().name(format!("{}/{name}", self.host_name));
         let thread = thread.spawn(move || {
             runtime.block_on(quit_signal.notified());
             // Drop the tasks here, on the thread that ran them.
             drop(runtime);
             let _ = ended_tx.send(());
         });
-        let id = thread.expect("failed to spawn a thread").thread().id();
-        locked(&self.thread_ids).push(id);
-        workers.push(Worker { name, runtime: handle, quit, ended, id });
+        let os_thread_id = thread.expect("failed to spawn a thread").thread().id();
+        lock_ignoring_poison(&self.os_thread_ids).push(os_thread_id);
+        workers.push(WorkerThread {
+            name,
+            runtime: handle,
+            quit_signal: quit,
+            ended_rx,
+            os_thread_id,
+        });
         (workers.len() - 1) as ThreadId
     }
 
-    pub(super) fn spawn(
+    pub(super) fn spawn_task(
         &self,
         thread: ThreadId,
         task_name: &'static str,
         task: BoxFuture,
     ) -> TaskId {
-        let id = self.next_task.fetch_add(1, Ordering::Relaxed);
-        let runtime = match locked(&self.workers).as_ref() {
+        let id = self.next_task_id.fetch_add(1, Ordering::Relaxed);
+        let runtime = match lock_ignoring_poison(&self.workers).as_ref() {
             Some(workers) => workers[thread as usize].runtime.clone(),
             None => return id,
         };
         let (ended_tx, ended) = oneshot::channel();
-        let guard = TaskGuard { tasks: self.tasks.clone(), id, _ended: ended_tx };
+        let guard = TaskGuard { tasks: self.tasks.clone(), id, _ended_tx: ended_tx };
         // Register the task before starting it, because it may end before `spawn` returns.
-        locked(&self.tasks).insert(id, TaskEntry { abort: None, ended: Some(ended) });
-        let panics = self.panics.clone();
-        let stop = self.stop.clone();
+        lock_ignoring_poison(&self.tasks)
+            .insert(id, TaskEntry { abort_handle: None, ended_rx: Some(ended) });
+        let panics = self.panic_messages.clone();
+        let stop = self.stop_requested.clone();
         let running = runtime.spawn(async move {
             let _guard = guard;
             if let Some(message) = catch_panic(task).await {
                 tracing::error!(target: "wavetank", task = task_name, "a task panicked: {message}");
-                locked(&panics).push(format!("{task_name}: {message}"));
+                lock_ignoring_poison(&panics).push(format!("{task_name}: {message}"));
                 stop.send_replace(true);
             }
         });
-        if let Some(entry) = locked(&self.tasks).get_mut(&id) {
-            entry.abort = Some(running.abort_handle());
+        if let Some(entry) = lock_ignoring_poison(&self.tasks).get_mut(&id) {
+            entry.abort_handle = Some(running.abort_handle());
         }
         id
     }
 
-    pub(super) fn cancel(&self, task: TaskId) {
-        let abort = locked(&self.tasks).get(&task).and_then(|entry| entry.abort.clone());
+    pub(super) fn cancel_task(&self, task: TaskId) {
+        let abort = lock_ignoring_poison(&self.tasks)
+            .get(&task)
+            .and_then(|entry| entry.abort_handle.clone());
         if let Some(abort) = abort {
             abort.abort();
         }
     }
 
-    pub(super) fn join(&self, task: TaskId) -> OpStatus {
-        let ended = locked(&self.tasks).get_mut(&task).and_then(|entry| entry.ended.take());
-        let Some(ended) = ended else { return OpStatus::Ready(Ok(Done::Unit)) };
+    pub(super) fn join_task(&self, task: TaskId) -> OpStatus {
+        let ended = lock_ignoring_poison(&self.tasks)
+            .get_mut(&task)
+            .and_then(|entry| entry.ended_rx.take());
+        let Some(ended) = ended else { return OpStatus::Ready(Ok(OpOutput::Unit)) };
         OpStatus::Running(Box::pin(async move {
             // Nothing is ever sent: the sender is dropped with the task.
             let _ = ended.await;
-            Ok(Done::Unit)
+            Ok(OpOutput::Unit)
         }))
     }
 
     /// Drops all tasks. Waits at most `timeout` for jobs that are occupying a thread.
     pub(super) fn shutdown(&self, timeout: Option<Duration>) {
-        let workers = locked(&self.workers).take().unwrap_or_default();
+        let workers = lock_ignoring_poison(&self.workers).take().unwrap_or_default();
         for worker in &workers {
-            worker.quit.notify_one();
+            worker.quit_signal.notify_one();
         }
         let Some(timeout) = timeout else { return };
         let deadline = Instant::now() + timeout;
-        for worker in workers.iter().filter(|w| w.id != std::thread::current().id()) {
+        for worker in workers.iter().filter(|w| w.os_thread_id != std::thread::current().id()) {
             let remaining = deadline.saturating_duration_since(Instant::now());
-            let _ = worker.ended.recv_timeout(remaining);
+            let _ = worker.ended_rx.recv_timeout(remaining);
         }
     }
 }

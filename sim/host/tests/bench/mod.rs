@@ -13,14 +13,16 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard, mpsc};
 use std::time::Duration;
 
 use host::backend::Backend;
-use host::conformance::{Bench, BoxFuture, Case, Outcome, PartitionableLink};
+use host::conformance::{
+    BoxFuture, CaseResult, ConformanceCase, ConformanceEnv, PartitionableLink,
+};
 use host::real::Machine;
 use host::{Addr, Host};
 
 /// Wraps a machine's backend in another backend.
 pub type BackendWrapper = Arc<dyn Fn(Arc<dyn Backend>) -> Arc<dyn Backend> + Send + Sync>;
 
-/// Whether `Bench::reboot` really reboots the host.
+/// Whether `ConformanceEnv::reboot` really reboots the host.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RebootMode {
     /// Ends the old boot and starts a new one.
@@ -29,53 +31,62 @@ pub enum RebootMode {
     Ignored,
 }
 
-static NEXT: AtomicU32 = AtomicU32::new(0);
+static NEXT_BENCH_NUMBER: AtomicU32 = AtomicU32::new(0);
 
 /// Each running case holds a read lock.
-static RUNNING: RwLock<()> = RwLock::new(());
+static RUNNING_CASES_LOCK: RwLock<()> = RwLock::new(());
 
 /// Waits for the running cases and holds back new ones, so that a test can spawn a process. Until it execs, the
 /// child has copies of all descriptors, which would keep a case's file locks and sockets open after their close.
 pub fn pause_cases() -> RwLockWriteGuard<'static, ()> {
-    RUNNING.write().unwrap_or_else(PoisonError::into_inner)
+    RUNNING_CASES_LOCK.write().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Two real machines, with their addresses and data directories.
-pub struct RealBench {
-    net: u32,
-    root: PathBuf,
-    wrapper: BackendWrapper,
+pub struct RealMachineBench {
+    loopback_subnet: u32,
+    root_dir: PathBuf,
+    backend_wrapper: BackendWrapper,
     reboot_mode: RebootMode,
     machines: Mutex<BTreeMap<String, (Machine, Host)>>,
 }
 
-impl RealBench {
+impl RealMachineBench {
     /// Boots `n1` and `n2` with empty data directories.
-    pub fn start(wrapper: BackendWrapper, reboot_mode: RebootMode) -> Arc<RealBench> {
-        let number = NEXT.fetch_add(1, Ordering::SeqCst);
+    pub fn start(
+        backend_wrapper: BackendWrapper,
+        reboot_mode: RebootMode,
+    ) -> Arc<RealMachineBench> {
+        let number = NEXT_BENCH_NUMBER.fetch_add(1, Ordering::SeqCst);
         let name = format!("wavetank-bench-{}-{number}", std::process::id());
-        let root = std::env::temp_dir().join(name);
-        let _ = std::fs::remove_dir_all(&root);
+        let root_dir = std::env::temp_dir().join(name);
+        let _ = std::fs::remove_dir_all(&root_dir);
         // Use 15 bits of the pid and 7 bits of the bench number, because several test processes may
         // run concurrently.
-        let net = (std::process::id() & 0x7fff) << 7 | (number & 0x7f);
-        let bench = RealBench { net, root, wrapper, reboot_mode, machines: Mutex::default() };
+        let loopback_subnet = (std::process::id() & 0x7fff) << 7 | (number & 0x7f);
+        let bench = RealMachineBench {
+            loopback_subnet,
+            root_dir,
+            backend_wrapper,
+            reboot_mode,
+            machines: Mutex::default(),
+        };
         for name in ["n1", "n2"] {
-            let booted = bench.boot(name);
+            let booted = bench.boot_machine(name);
             bench.machines.lock().unwrap().insert(name.to_string(), booted);
         }
         Arc::new(bench)
     }
 
-    fn boot(&self, name: &str) -> (Machine, Host) {
+    fn boot_machine(&self, name: &str) -> (Machine, Host) {
         // All machines share the `common` directory.
-        for dir in [self.root.join("common"), self.root.join(name)] {
+        for dir in [self.root_dir.join("common"), self.root_dir.join(name)] {
             std::fs::create_dir_all(dir).unwrap();
         }
-        let _ = std::os::unix::fs::symlink("../common", self.root.join(name).join("common"));
+        let _ = std::os::unix::fs::symlink("../common", self.root_dir.join(name).join("common"));
         let machine =
-            Machine::builder(name, self.root.join(name)).start().expect("the machine starts");
-        let host = Host::new((self.wrapper)(machine.backend()));
+            Machine::builder(name, self.root_dir.join(name)).start().expect("the machine starts");
+        let host = Host::new((self.backend_wrapper)(machine.backend()));
         (machine, host)
     }
 
@@ -85,21 +96,21 @@ impl RealBench {
         for (_, (machine, _)) in machines {
             machine.shutdown();
         }
-        let _ = std::fs::remove_dir_all(&self.root);
+        let _ = std::fs::remove_dir_all(&self.root_dir);
     }
 
     fn ip(&self, host: &str) -> String {
         let last = if host == "n1" { 0 } else { 1 };
-        let bits = self.net << 1 | last;
+        let bits = self.loopback_subnet << 1 | last;
         format!("127.{}.{}.{}", 1 + (bits >> 16 & 0x7f), bits >> 8 & 0xff, bits & 0xff)
     }
 }
 
-/// The [`Bench`] implementation. It wraps an `Arc`, because a reboot needs an owned reference to
+/// The [`ConformanceEnv`] implementation. It wraps an `Arc`, because a reboot needs an owned reference to
 /// the bench.
-pub struct SharedBench(pub Arc<RealBench>);
+pub struct SharedBench(pub Arc<RealMachineBench>);
 
-impl Bench for SharedBench {
+impl ConformanceEnv for SharedBench {
     fn host(&self, name: &str) -> Host {
         self.0.machines.lock().unwrap()[name].1.clone()
     }
@@ -116,7 +127,7 @@ impl Bench for SharedBench {
     fn way(&self, port: u16) -> Option<Arc<dyn PartitionableLink>> {
         // The relay listens on `n1`'s address, so that `n2`'s address stays free for the case's
         // listener.
-        Some(relay::Relay::start(self.addr("n1", port), self.addr("n2", port)))
+        Some(relay::TcpRelay::start(self.addr("n1", port), self.addr("n2", port)))
     }
 
     fn reboot(&self, name: &str) -> BoxFuture<Host> {
@@ -131,7 +142,7 @@ impl Bench for SharedBench {
             let (old, _) =
                 bench.machines.lock().unwrap().remove(&name).expect("the machine is running");
             old.shutdown();
-            let booted = bench.boot(&name);
+            let booted = bench.boot_machine(&name);
             let host = booted.1.clone();
             bench.machines.lock().unwrap().insert(name, booted);
             let _ = tx.send(host);
@@ -145,9 +156,13 @@ impl Bench for SharedBench {
 }
 
 /// Runs one case in a task on `n1`.
-pub fn run(case: &Case, wrapper: BackendWrapper, reboot_mode: RebootMode) -> Outcome {
-    let _running = RUNNING.read().unwrap_or_else(PoisonError::into_inner);
-    let bench = RealBench::start(wrapper, reboot_mode);
+pub fn run_case(
+    case: &ConformanceCase,
+    wrapper: BackendWrapper,
+    reboot_mode: RebootMode,
+) -> CaseResult {
+    let _running = RUNNING_CASES_LOCK.read().unwrap_or_else(PoisonError::into_inner);
+    let bench = RealMachineBench::start(wrapper, reboot_mode);
     let (tx, rx) = mpsc::channel();
     let outcome = case.run(Arc::new(SharedBench(bench.clone())));
     let main = bench.machines.lock().unwrap()["n1"].1.thread("main");

@@ -12,28 +12,28 @@ use host::conformance::PartitionableLink;
 use socket2::{SockFilter, SockRef};
 
 /// A one-instruction BPF program that drops every packet: `BPF_RET` with a length of 0.
-const DROP_ALL: SockFilter = SockFilter::new(6, 0, 0, 0);
+const DROP_ALL_FILTER: SockFilter = SockFilter::new(6, 0, 0, 0);
 
-pub struct Relay {
+pub struct TcpRelay {
     addr: Addr,
     listener: TcpListener,
-    open: Mutex<Vec<TcpStream>>,
+    client_streams: Mutex<Vec<TcpStream>>,
 }
 
-impl Relay {
+impl TcpRelay {
     /// Listens on `from`, and forwards each connection to `to`.
-    pub fn start(from: Addr, to: Addr) -> Arc<Relay> {
+    pub fn start(from: Addr, to: Addr) -> Arc<TcpRelay> {
         let listener = TcpListener::bind(&*from.0).unwrap();
-        let relay = Arc::new(Relay { addr: from, listener, open: Mutex::default() });
+        let relay = Arc::new(TcpRelay { addr: from, listener, client_streams: Mutex::default() });
         let listening = Arc::downgrade(&relay);
         let listener = relay.listener.try_clone().unwrap();
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let (Ok(client), Some(relay)) = (client, listening.upgrade()) else { return };
                 let Ok(server) = TcpStream::connect(&*to.0) else { return };
-                relay.open.lock().unwrap().push(client.try_clone().unwrap());
-                forward(&client, &server);
-                forward(&server, &client);
+                relay.client_streams.lock().unwrap().push(client.try_clone().unwrap());
+                spawn_forwarder(&client, &server);
+                spawn_forwarder(&server, &client);
             }
         });
         relay
@@ -41,7 +41,7 @@ impl Relay {
 }
 
 /// Forwards data and EOF from `from` to `to`, on a new thread.
-fn forward(from: &TcpStream, to: &TcpStream) {
+fn spawn_forwarder(from: &TcpStream, to: &TcpStream) {
     let mut from = from.try_clone().unwrap();
     let mut to = to.try_clone().unwrap();
     std::thread::spawn(move || {
@@ -55,26 +55,26 @@ fn forward(from: &TcpStream, to: &TcpStream) {
     });
 }
 
-impl PartitionableLink for Relay {
+impl PartitionableLink for TcpRelay {
     fn addr(&self) -> Addr {
         self.addr.clone()
     }
 
     fn cut(&self, cut: bool) {
-        let open = self.open.lock().unwrap();
+        let open = self.client_streams.lock().unwrap();
         let sockets = open.iter().map(SockRef::from).chain([SockRef::from(&self.listener)]);
         for socket in sockets {
             let result =
-                if cut { socket.attach_filter(&[DROP_ALL]) } else { socket.detach_filter() };
+                if cut { socket.attach_filter(&[DROP_ALL_FILTER]) } else { socket.detach_filter() };
             result.expect("the socket filter can be attached and detached");
         }
     }
 }
 
-impl Drop for Relay {
+impl Drop for TcpRelay {
     /// Wakes the accepting and reading threads, so that they exit.
     fn drop(&mut self) {
-        for stream in self.open.lock().unwrap().iter() {
+        for stream in self.client_streams.lock().unwrap().iter() {
             let _ = stream.shutdown(Shutdown::Both);
         }
         let _ = SockRef::from(&self.listener).shutdown(Shutdown::Both);

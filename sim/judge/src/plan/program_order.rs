@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Task;
+use super::SearchTask;
 
 /// Maps the position of an operation's invocation to that of its predecessor's. Positions, unlike indices,
 /// stay valid in every prefix of a history.
@@ -12,41 +12,49 @@ pub(crate) type ProgramOrder = BTreeMap<i64, i64>;
 
 /// What an operation inherits from its ancestors.
 #[derive(Clone, Copy)]
-struct Inherited {
+struct AncestorSummary {
     /// The nearest ancestor that is a required task.
-    task: Option<u32>,
+    nearest_required_task: Option<u32>,
     /// The latest invocation among the operation and its ancestors.
-    call: i64,
+    latest_call: i64,
 }
 
-/// Sets `after` and `precedes` of the tasks. An ancestor that is not a required task (it is still
+/// Sets `predecessor` and `has_successor` of the tasks. An ancestor that is not a required task (it is still
 /// pending in this prefix, or has no usable result) is skipped, which only relaxes the order.
-pub(crate) fn link(tasks: &mut [Task], order: &ProgramOrder) {
+pub(crate) fn link_predecessors(tasks: &mut [SearchTask], order: &ProgramOrder) {
     if order.is_empty() {
         return;
     }
-    let required = tasks.iter().zip(0..).filter(|(task, _)| task.required);
+    let required = tasks.iter().zip(0..).filter(|(task, _)| task.is_required);
     let required: BTreeMap<i64, u32> = required.map(|(task, i)| (task.call, i)).collect();
-    let mut known: BTreeMap<i64, Inherited> = BTreeMap::new();
+    let mut known: BTreeMap<i64, AncestorSummary> = BTreeMap::new();
     for i in 0..tasks.len() {
         let mut path = Vec::new();
-        let mut call = tasks[i].call;
-        while let Some(parent) = order.get(&call).filter(|_| !known.contains_key(&call)) {
-            path.push(call);
-            call = *parent;
+        let mut latest_call = tasks[i].call;
+        while let Some(parent) =
+            order.get(&latest_call).filter(|_| !known.contains_key(&latest_call))
+        {
+            path.push(latest_call);
+            latest_call = *parent;
         }
-        let mut inherited = known.get(&call).copied().unwrap_or(Inherited { task: None, call });
+        let mut inherited = known
+            .get(&latest_call)
+            .copied()
+            .unwrap_or(AncestorSummary { nearest_required_task: None, latest_call });
         for child in path.into_iter().rev() {
-            inherited.task = required.get(&call).copied().or(inherited.task);
-            inherited.call = inherited.call.max(child);
+            inherited.nearest_required_task =
+                required.get(&latest_call).copied().or(inherited.nearest_required_task);
+            inherited.latest_call = inherited.latest_call.max(child);
             known.insert(child, inherited);
-            call = child;
+            latest_call = child;
         }
-        tasks[i].call = inherited.call;
+        tasks[i].call = inherited.latest_call;
         // Real time already enforces an edge between operations that do not overlap.
-        tasks[i].after = inherited.task.filter(|task| tasks[*task as usize].ret > inherited.call);
-        if let Some(parent) = tasks[i].after {
-            tasks[parent as usize].precedes = true;
+        tasks[i].predecessor = inherited
+            .nearest_required_task
+            .filter(|task| tasks[*task as usize].ret > inherited.latest_call);
+        if let Some(parent) = tasks[i].predecessor {
+            tasks[parent as usize].has_successor = true;
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::datum::Datum;
 
 /// The type of a dependency between two transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum DependencyKind {
     Ww,
     Wr,
     Rt,
@@ -31,61 +31,61 @@ pub(crate) enum Kind {
 
 /// An edge, with the key and the values of its two ends.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Edge<'a> {
+pub(crate) struct DependencyEdge<'a> {
     pub from: usize,
     pub to: usize,
-    pub kind: Kind,
-    pub about: [&'a Datum; 3],
+    pub kind: DependencyKind,
+    pub key_and_values: [&'a Datum; 3],
 }
 
 /// A graph arc: (source node, target node, edge index).
-type Arc = (usize, usize, usize);
+type GraphArc = (usize, usize, usize);
 
 /// Adjacency lists: the (target node, edge index) pairs of each node.
-struct Graph {
-    starts: Vec<usize>,
+struct AdjacencyLists {
+    arc_offsets: Vec<usize>,
     arcs: Vec<(usize, usize)>,
 }
 
-impl Graph {
-    fn of(nodes: usize, arcs: impl Iterator<Item = Arc> + Clone) -> Graph {
-        let mut starts = vec![0; nodes + 2];
-        arcs.clone().for_each(|(from, ..)| starts[from + 2] += 1);
-        (1..starts.len()).for_each(|i| starts[i] += starts[i - 1]);
-        let mut sorted = vec![(0, 0); starts[nodes + 1]];
+impl AdjacencyLists {
+    fn of(nodes: usize, arcs: impl Iterator<Item = GraphArc> + Clone) -> AdjacencyLists {
+        let mut arc_offsets = vec![0; nodes + 2];
+        arcs.clone().for_each(|(from, ..)| arc_offsets[from + 2] += 1);
+        (1..arc_offsets.len()).for_each(|i| arc_offsets[i] += arc_offsets[i - 1]);
+        let mut sorted = vec![(0, 0); arc_offsets[nodes + 1]];
         for (from, to, edge) in arcs {
-            sorted[starts[from + 1]] = (to, edge);
-            starts[from + 1] += 1;
+            sorted[arc_offsets[from + 1]] = (to, edge);
+            arc_offsets[from + 1] += 1;
         }
-        Graph { starts, arcs: sorted }
+        AdjacencyLists { arc_offsets, arcs: sorted }
     }
 
-    fn out(&self, node: usize) -> &[(usize, usize)] {
-        &self.arcs[self.starts[node]..self.starts[node + 1]]
+    fn outgoing_arcs(&self, node: usize) -> &[(usize, usize)] {
+        &self.arcs[self.arc_offsets[node]..self.arc_offsets[node + 1]]
     }
 }
 
 /// Returns the arcs that are part of a cycle.
-fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
-    let graph = Graph::of(nodes, arcs.iter().copied());
+fn arcs_on_cycles(nodes: usize, mut arcs: Vec<GraphArc>) -> Vec<GraphArc> {
+    let graph = AdjacencyLists::of(nodes, arcs.iter().copied());
     let mut seen = vec![false; nodes];
     let mut finished = Vec::with_capacity(nodes);
     let mut path = Vec::new();
     for root in 0..nodes {
         if !std::mem::replace(&mut seen[root], true) {
-            path.push((root, graph.out(root).iter()));
+            path.push((root, graph.outgoing_arcs(root).iter()));
         }
         while let Some((node, rest)) = path.last_mut() {
             if let Some((next, _)) = rest.find(|(next, _)| !seen[*next]) {
                 seen[*next] = true;
-                path.push((*next, graph.out(*next).iter()));
+                path.push((*next, graph.outgoing_arcs(*next).iter()));
             } else {
                 finished.push(*node);
                 path.pop();
             }
         }
     }
-    let back = Graph::of(nodes, arcs.iter().map(|(from, to, edge)| (*to, *from, *edge)));
+    let back = AdjacencyLists::of(nodes, arcs.iter().map(|(from, to, edge)| (*to, *from, *edge)));
     let mut component = vec![usize::MAX; nodes];
     let mut next = Vec::new();
     for root in finished.into_iter().rev() {
@@ -93,7 +93,7 @@ fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
         while let Some(node) = next.pop() {
             if component[node] == usize::MAX {
                 component[node] = root;
-                next.extend(back.out(node).iter().map(|(from, _)| *from));
+                next.extend(back.outgoing_arcs(node).iter().map(|(from, _)| *from));
             }
         }
     }
@@ -105,12 +105,12 @@ fn cyclic(nodes: usize, mut arcs: Vec<Arc>) -> Vec<Arc> {
 /// satisfy `then`.
 fn shortest_cycle(
     nodes: usize,
-    arcs: Vec<Arc>,
+    arcs: Vec<GraphArc>,
     first: impl Fn(usize) -> bool,
     then: impl Fn(usize) -> bool,
 ) -> Option<Vec<usize>> {
-    let arcs = cyclic(nodes, arcs);
-    let graph = Graph::of(nodes, arcs.iter().copied().filter(|arc| then(arc.2)));
+    let arcs = arcs_on_cycles(nodes, arcs);
+    let graph = AdjacencyLists::of(nodes, arcs.iter().copied().filter(|arc| then(arc.2)));
     let mut work = 1_000_000 + 20 * arcs.len();
     let mut best: Option<Vec<usize>> = None;
     // For each node: the last search round that reached it, its predecessor, and the edge taken.
@@ -126,8 +126,8 @@ fn shortest_cycle(
             if len + 1 >= best_len || reached[*goal].0 == round {
                 break;
             }
-            work = work.saturating_sub(1 + graph.out(node).len());
-            for (to, edge) in graph.out(node) {
+            work = work.saturating_sub(1 + graph.outgoing_arcs(node).len());
+            for (to, edge) in graph.outgoing_arcs(node) {
                 if reached[*to].0 != round {
                     reached[*to] = (round, node, *edge);
                     next.push_back((*to, len + 1));
@@ -146,46 +146,54 @@ fn shortest_cycle(
 }
 
 /// Returns the name and a shortest example of each type of cycle found that `level` forbids.
-pub(crate) fn forbidden<'a>(
+pub(crate) fn find_forbidden_cycles<'a>(
     nodes: usize,
-    edges: &[Edge<'a>],
+    edges: &[DependencyEdge<'a>],
     level: Consistency,
-) -> Vec<(&'static str, Vec<Edge<'a>>)> {
+) -> Vec<(&'static str, Vec<DependencyEdge<'a>>)> {
     let arcs = edges.iter().enumerate().map(|(i, edge)| (edge.from, edge.to, i));
-    let arcs = cyclic(nodes, arcs.filter(|(from, to, _)| from != to).collect());
+    let arcs = arcs_on_cycles(nodes, arcs.filter(|(from, to, _)| from != to).collect());
     let kind = |edge: usize| edges[edge].kind;
-    let rw = |edge| kind(edge) == Kind::Rw;
+    let rw = |edge| kind(edge) == DependencyKind::Rw;
     let any = |_| true;
-    let mut found: Vec<(&'static str, Vec<Edge<'a>>)> = Vec::new();
+    let mut found: Vec<(&'static str, Vec<DependencyEdge<'a>>)> = Vec::new();
     // Real-time edges are used only if there is no cycle without them.
     for timed in [false, true] {
         if arcs.is_empty() || !found.is_empty() {
             break;
         }
-        let up_to = |max_kind: Kind| -> Vec<Arc> {
-            let fits = |kind: Kind| if kind == Kind::Rt { timed } else { kind <= max_kind };
+        let up_to = |max_kind: DependencyKind| -> Vec<GraphArc> {
+            let fits = |kind: DependencyKind| {
+                if kind == DependencyKind::Rt { timed } else { kind <= max_kind }
+            };
             arcs.iter().copied().filter(|arc| fits(kind(arc.2))).collect()
         };
         let mut cycles = vec![
-            shortest_cycle(nodes, up_to(Kind::Ww), any, any),
-            shortest_cycle(nodes, up_to(Kind::Wr), |edge| kind(edge) == Kind::Wr, any),
+            shortest_cycle(nodes, up_to(DependencyKind::Ww), any, any),
+            shortest_cycle(
+                nodes,
+                up_to(DependencyKind::Wr),
+                |edge| kind(edge) == DependencyKind::Wr,
+                any,
+            ),
         ];
         if level != Consistency::ReadCommitted {
-            cycles.push(shortest_cycle(nodes, up_to(Kind::Rw), rw, |edge| !rw(edge)));
+            cycles.push(shortest_cycle(nodes, up_to(DependencyKind::Rw), rw, |edge| !rw(edge)));
             // Each node has a copy that `rw` edges enter but never leave, which rules out adjacent
             // `rw` edges.
-            let twins = up_to(Kind::Rw).into_iter().flat_map(|(from, to, edge)| match rw(edge) {
-                true => [Some((from, nodes + to, edge)), None],
-                false => [Some((from, to, edge)), Some((nodes + from, to, edge))],
-            });
+            let twins =
+                up_to(DependencyKind::Rw).into_iter().flat_map(|(from, to, edge)| match rw(edge) {
+                    true => [Some((from, nodes + to, edge)), None],
+                    false => [Some((from, to, edge)), Some((nodes + from, to, edge))],
+                });
             cycles.push(shortest_cycle(2 * nodes, twins.flatten().collect(), rw, any));
         }
         if matches!(level, Consistency::Serializable | Consistency::Linearizable) {
-            cycles.push(shortest_cycle(nodes, up_to(Kind::Rw), rw, any));
+            cycles.push(shortest_cycle(nodes, up_to(DependencyKind::Rw), rw, any));
         }
         for cycle in cycles.into_iter().flatten() {
             let cycle = merge_realtime_edges(cycle.into_iter().map(|edge| edges[edge]));
-            let name = name(&cycle);
+            let name = cycle_anomaly_name(&cycle);
             if found.iter().all(|(known, _)| *known != name) {
                 found.push((name, cycle));
             }
@@ -195,23 +203,25 @@ pub(crate) fn forbidden<'a>(
 }
 
 /// Merges consecutive real-time edges, since real-time order is transitive.
-fn merge_realtime_edges<'a>(edges: impl Iterator<Item = Edge<'a>>) -> Vec<Edge<'a>> {
-    let mut cycle: Vec<Edge<'a>> = edges.collect();
-    let first = cycle.iter().position(|edge| edge.kind != Kind::Rt).unwrap_or(0);
+fn merge_realtime_edges<'a>(
+    edges: impl Iterator<Item = DependencyEdge<'a>>,
+) -> Vec<DependencyEdge<'a>> {
+    let mut cycle: Vec<DependencyEdge<'a>> = edges.collect();
+    let first = cycle.iter().position(|edge| edge.kind != DependencyKind::Rt).unwrap_or(0);
     cycle.rotate_left(first);
     cycle.dedup_by(|edge, before| {
-        let both = edge.kind == Kind::Rt && before.kind == Kind::Rt;
+        let both = edge.kind == DependencyKind::Rt && before.kind == DependencyKind::Rt;
         before.to = if both { edge.to } else { before.to };
         both
     });
     cycle
 }
 
-fn name(cycle: &[Edge<'_>]) -> &'static str {
-    let count = |kind: Kind| cycle.iter().filter(|edge| edge.kind == kind).count();
+fn cycle_anomaly_name(cycle: &[DependencyEdge<'_>]) -> &'static str {
+    let count = |kind: DependencyKind| cycle.iter().filter(|edge| edge.kind == kind).count();
     let mut pairs = cycle.iter().zip(cycle.iter().cycle().skip(1));
-    let adjacent = pairs.any(|(a, b)| a.kind == Kind::Rw && b.kind == Kind::Rw);
-    let names = match (count(Kind::Rw), count(Kind::Wr)) {
+    let adjacent = pairs.any(|(a, b)| a.kind == DependencyKind::Rw && b.kind == DependencyKind::Rw);
+    let names = match (count(DependencyKind::Rw), count(DependencyKind::Wr)) {
         (0, 0) => ["G0", "G0-realtime"],
         (0, _) => ["G1c", "G1c-realtime"],
         (1, _) => ["G-single", "G-single-realtime"],
@@ -219,5 +229,5 @@ fn name(cycle: &[Edge<'_>]) -> &'static str {
         (2, 2) if cycle.len() == 4 => ["long-fork"; 2],
         _ => ["G-nonadjacent", "G-nonadjacent-realtime"],
     };
-    names[usize::from(count(Kind::Rt) > 0)]
+    names[usize::from(count(DependencyKind::Rt) > 0)]
 }

@@ -4,7 +4,7 @@
 //!
 //! Not supported: the binary Fressian format and the `.jepsen` files of newer versions.
 
-use super::json::has_key;
+use super::json::has_top_level_key;
 
 /// The file format of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,14 +24,14 @@ pub enum Dialect {
 #[derive(Debug, Default)]
 pub struct Sniffer {
     /// Whether a line was seen that cannot start EDN or JSON.
-    prose: bool,
+    saw_plain_text: bool,
     /// Whether a JSON object has begun whose keys so far fit both an event and a whole history.
     in_object: bool,
 }
 
 impl Sniffer {
     /// Examines the next line, and returns the format once it is determined.
-    pub fn line(&mut self, line: &str) -> Option<Dialect> {
+    pub fn feed_line(&mut self, line: &str) -> Option<Dialect> {
         let line = line.trim();
         let rest = line.trim_start_matches(|c: char| c.is_whitespace() || "[(,".contains(c));
         let rest = match rest.strip_prefix('#') {
@@ -39,8 +39,8 @@ impl Sniffer {
             None => rest,
         };
         let inside = rest.strip_prefix('{').unwrap_or(rest).trim_start();
-        if self.in_object || inside.starts_with('"') && !self.prose {
-            return self.json(line);
+        if self.in_object || inside.starts_with('"') && !self.saw_plain_text {
+            return self.classify_json_line(line);
         }
         if inside.starts_with('"') && line.contains("\"ops\"") {
             return Some(Dialect::Jsonl);
@@ -48,19 +48,25 @@ impl Sniffer {
         if parse_log_event(line).is_some() {
             return Some(Dialect::Log);
         }
-        if inside.starts_with(':') && !self.prose {
+        if inside.starts_with(':') && !self.saw_plain_text {
             return Some(Dialect::Edn);
         }
-        self.prose |= !inside.is_empty() && !inside.starts_with(';');
+        self.saw_plain_text |= !inside.is_empty() && !inside.starts_with(';');
         None
     }
 
+    /// The released name of [`Self::feed_line`].
+    #[doc(hidden)]
+    pub fn line(&mut self, line: &str) -> Option<Dialect> {
+        self.feed_line(line)
+    }
+
     /// Distinguishes JSON events from whole histories by the keys of the first object.
-    fn json(&mut self, line: &str) -> Option<Dialect> {
-        if has_key(line, &["ops", "model"]) {
+    fn classify_json_line(&mut self, line: &str) -> Option<Dialect> {
+        if has_top_level_key(line, &["ops", "model"]) {
             return Some(Dialect::Jsonl);
         }
-        if has_key(line, &["type", "f", "process"]) {
+        if has_top_level_key(line, &["type", "f", "process"]) {
             return Some(Dialect::Json);
         }
         self.in_object |= line.starts_with('"') || line.ends_with(',');
@@ -74,10 +80,10 @@ pub(crate) struct LogEvent<'a> {
     pub kind: &'a str,
     pub f: &'a str,
     /// The value, optionally followed by an error.
-    pub rest: &'a str,
+    pub value_text: &'a str,
 }
 
-fn next_word(text: &str) -> (&str, &str) {
+fn split_first_word(text: &str) -> (&str, &str) {
     let text = text.trim_start();
     text.split_once(char::is_whitespace).unwrap_or((text, ""))
 }
@@ -89,7 +95,7 @@ pub(crate) fn parse_log_event(line: &str) -> Option<LogEvent<'_>> {
     let mut rest = line;
     // No logger's prefix is longer than this many words.
     for _ in 0..16 {
-        let (word, after) = next_word(rest);
+        let (word, after) = split_first_word(rest);
         if let ":invoke" | ":ok" | ":fail" | ":info" = word {
             let valid_prefix = match before {
                 [logger, "-", _] => logger.starts_with("jepsen."),
@@ -97,8 +103,9 @@ pub(crate) fn parse_log_event(line: &str) -> Option<LogEvent<'_>> {
                 [_, logger, _] => logger.starts_with("jepsen."),
             };
             let process = before[2];
-            let (f, rest) = next_word(after);
-            let event = LogEvent { process, kind: &word[1..], f: f.trim_start_matches(':'), rest };
+            let (f, value_text) = split_first_word(after);
+            let event =
+                LogEvent { process, kind: &word[1..], f: f.trim_start_matches(':'), value_text };
             return (valid_prefix && (number(process) || process == ":nemesis")).then_some(event);
         }
         (before, rest) = ([before[1], before[2], word], after);

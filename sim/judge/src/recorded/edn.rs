@@ -10,7 +10,7 @@
 use crate::datum::Datum;
 
 /// How deep forms may nest.
-const DEPTH: usize = 64;
+const MAX_NESTING_DEPTH: usize = 64;
 /// The maximum number of forms in the input.
 const MAX_FORMS: u64 = 50_000_000;
 
@@ -20,22 +20,22 @@ struct OpenCollection {
     delimiter: char,
     items: Vec<Datum>,
     /// The number of upcoming forms to discard because of `#_`.
-    dropped: usize,
+    pending_discards: usize,
 }
 
 /// The parser state carried between lines.
 #[derive(Default)]
-pub(crate) struct Parser {
-    open: Vec<OpenCollection>,
+pub(crate) struct EdnParser {
+    open_collections: Vec<OpenCollection>,
     /// An unterminated string that continues on the next line.
-    text: Option<String>,
-    dropped: usize,
-    forms: u64,
+    unterminated_string: Option<String>,
+    pending_discards: usize,
+    form_count: u64,
     /// Whether to parse a single form of any type. Otherwise maps are expected, bare or in a list.
-    single: bool,
-    done: Vec<Datum>,
+    single_form_mode: bool,
+    completed_forms: Vec<Datum>,
     /// Whether a list around all operations has ended.
-    pub closed: bool,
+    pub outer_list_closed: bool,
 }
 
 /// Parses a single EDN value.
@@ -43,28 +43,35 @@ pub(crate) struct Parser {
 /// # Errors
 /// Returns a one-sentence message unless `text` contains exactly one value.
 pub fn value(text: &str) -> Result<Datum, String> {
-    match Parser::default().first(text)? {
+    match EdnParser::default().parse_first_form(text)? {
         (value, rest) if rest.trim().is_empty() => Ok(value),
         _ => Err("more than one value; put strings in double quotes".to_string()),
     }
 }
 
-impl Parser {
+impl EdnParser {
     /// Parses a line and returns the maps that end in it.
-    pub(crate) fn line(&mut self, line: &str) -> Result<Vec<Datum>, String> {
+    pub(crate) fn feed_line(&mut self, line: &str) -> Result<Vec<Datum>, String> {
         let mut rest = line;
         while !rest.is_empty() {
-            rest = self.token(rest)?;
+            rest = self.consume_token(rest)?;
         }
-        Ok(std::mem::take(&mut self.done))
+        Ok(std::mem::take(&mut self.completed_forms))
     }
 
     /// Parses the first form of a standalone text. Returns the form and the remaining text.
-    pub(crate) fn first<'a>(&mut self, mut rest: &'a str) -> Result<(Datum, &'a str), String> {
-        *self = Parser { forms: self.forms, single: true, ..Parser::default() };
+    pub(crate) fn parse_first_form<'a>(
+        &mut self,
+        mut rest: &'a str,
+    ) -> Result<(Datum, &'a str), String> {
+        *self = EdnParser {
+            form_count: self.form_count,
+            single_form_mode: true,
+            ..EdnParser::default()
+        };
         while !rest.is_empty() {
-            rest = self.token(rest)?;
-            if let Some(form) = self.done.pop() {
+            rest = self.consume_token(rest)?;
+            if let Some(form) = self.completed_forms.pop() {
                 return Ok((form, rest));
             }
         }
@@ -73,12 +80,12 @@ impl Parser {
 
     /// Whether every collection and string has been closed.
     pub(crate) fn is_complete(&self) -> bool {
-        self.open.is_empty() && self.text.is_none()
+        self.open_collections.is_empty() && self.unterminated_string.is_none()
     }
 
-    fn token<'a>(&mut self, rest: &'a str) -> Result<&'a str, String> {
-        if let Some(text) = self.text.take() {
-            return self.string(text, rest);
+    fn consume_token<'a>(&mut self, rest: &'a str) -> Result<&'a str, String> {
+        if let Some(text) = self.unterminated_string.take() {
+            return self.consume_string(text, rest);
         }
         let mut chars = rest.chars();
         let Some(first) = chars.next() else { return Ok(rest) };
@@ -86,12 +93,15 @@ impl Parser {
         match (first, chars.next()) {
             (';', _) => return Ok(after.split_once('\n').map_or("", |(_, next)| next)),
             (c, _) if c == ',' || c.is_whitespace() => {}
-            ('"', _) => return self.string(String::new(), after),
-            ('(' | '[' | '{', _) => self.begin(first)?,
-            (')' | ']' | '}', _) => self.end(first)?,
-            ('#', Some('{')) => return self.begin('#').map(|()| chars.as_str()),
+            ('"', _) => return self.consume_string(String::new(), after),
+            ('(' | '[' | '{', _) => self.open_collection(first)?,
+            (')' | ']' | '}', _) => self.close_collection(first)?,
+            ('#', Some('{')) => return self.open_collection('#').map(|()| chars.as_str()),
             ('#', Some('_')) => {
-                *self.open.last_mut().map_or(&mut self.dropped, |open| &mut open.dropped) += 1;
+                *self
+                    .open_collections
+                    .last_mut()
+                    .map_or(&mut self.pending_discards, |open| &mut open.pending_discards) += 1;
                 return Ok(chars.as_str());
             }
             (_, second) => {
@@ -100,7 +110,7 @@ impl Parser {
                 let ends = |c: char| c.is_whitespace() || ",;\"()[]{}".contains(c);
                 let len = rest.len() - from.len() + from.find(ends).unwrap_or(from.len());
                 if first != '#' || second == Some('#') {
-                    self.form(atom(&rest[..len]), false)?;
+                    self.push_form(parse_atom(&rest[..len]), false)?;
                 }
                 return Ok(&rest[len..]);
             }
@@ -108,11 +118,11 @@ impl Parser {
         Ok(after)
     }
 
-    fn string<'a>(&mut self, mut text: String, rest: &'a str) -> Result<&'a str, String> {
+    fn consume_string<'a>(&mut self, mut text: String, rest: &'a str) -> Result<&'a str, String> {
         let mut chars = rest.chars();
         while let Some(c) = chars.next() {
             match c {
-                '"' => return self.form(Datum::Text(text), false).map(|()| chars.as_str()),
+                '"' => return self.push_form(Datum::Text(text), false).map(|()| chars.as_str()),
                 '\\' => match chars.next() {
                     Some('n') => text.push('\n'),
                     Some('t') => text.push('\t'),
@@ -135,24 +145,28 @@ impl Parser {
                 c => text.push(c),
             }
         }
-        self.text = Some(text);
+        self.unterminated_string = Some(text);
         Ok("")
     }
 
-    fn begin(&mut self, by: char) -> Result<(), String> {
-        if self.open.len() == DEPTH {
-            return Err(format!("nested more than {DEPTH} levels deep"));
+    fn open_collection(&mut self, by: char) -> Result<(), String> {
+        if self.open_collections.len() == MAX_NESTING_DEPTH {
+            return Err(format!("nested more than {MAX_NESTING_DEPTH} levels deep"));
         }
-        self.closed = false;
-        self.open.push(OpenCollection { delimiter: by, items: Vec::new(), dropped: 0 });
+        self.outer_list_closed = false;
+        self.open_collections.push(OpenCollection {
+            delimiter: by,
+            items: Vec::new(),
+            pending_discards: 0,
+        });
         Ok(())
     }
 
-    fn end(&mut self, with: char) -> Result<(), String> {
+    fn close_collection(&mut self, with: char) -> Result<(), String> {
         let fits = |open: &OpenCollection| {
             matches!((open.delimiter, with), ('(', ')') | ('[', ']') | ('{' | '#', '}'))
         };
-        let open = self.open.pop().filter(fits);
+        let open = self.open_collections.pop().filter(fits);
         let OpenCollection { delimiter: by, mut items, .. } =
             open.ok_or_else(|| format!("unmatched `{with}`"))?;
         if by == '{' {
@@ -165,35 +179,39 @@ impl Parser {
         }
         if with == '}' {
             items.sort();
-        } else if self.open.is_empty() && !self.single && self.dropped == 0 {
-            self.closed = true;
+        } else if self.open_collections.is_empty()
+            && !self.single_form_mode
+            && self.pending_discards == 0
+        {
+            self.outer_list_closed = true;
             return Ok(());
         }
         items.shrink_to_fit();
-        self.form(Datum::List(items), by == '{')
+        self.push_form(Datum::List(items), by == '{')
     }
 
-    fn form(&mut self, form: Datum, map: bool) -> Result<(), String> {
-        self.forms += 1;
-        if self.forms > MAX_FORMS {
+    fn push_form(&mut self, form: Datum, map: bool) -> Result<(), String> {
+        self.form_count += 1;
+        if self.form_count > MAX_FORMS {
             return Err(format!("more than {MAX_FORMS} values"));
         }
-        let listed = matches!(self.open[..], [OpenCollection { delimiter: '(' | '[', .. }])
-            && self.dropped == 0;
-        match self.open.last_mut() {
-            Some(open) if open.dropped > 0 => open.dropped -= 1,
-            Some(open) if self.single || !listed => open.items.push(form),
-            None if self.dropped > 0 => self.dropped -= 1,
-            _ if self.single || map => self.done.push(form),
+        let listed =
+            matches!(self.open_collections[..], [OpenCollection { delimiter: '(' | '[', .. }])
+                && self.pending_discards == 0;
+        match self.open_collections.last_mut() {
+            Some(open) if open.pending_discards > 0 => open.pending_discards -= 1,
+            Some(open) if self.single_form_mode || !listed => open.items.push(form),
+            None if self.pending_discards > 0 => self.pending_discards -= 1,
+            _ if self.single_form_mode || map => self.completed_forms.push(form),
             _ => {
-                return Err(format!("expected an operation map, found {}", brief(&form)));
+                return Err(format!("expected an operation map, found {}", abbreviated_edn(&form)));
             }
         }
         Ok(())
     }
 }
 
-fn atom(word: &str) -> Datum {
+fn parse_atom(word: &str) -> Datum {
     match word {
         "nil" => Datum::Absent,
         "true" | "false" => Datum::Bool(word == "true"),
@@ -205,7 +223,7 @@ fn atom(word: &str) -> Datum {
 }
 
 /// Returns the text of a keyword (without its colon), symbol or string.
-pub(crate) fn word(form: &Datum) -> Option<&str> {
+pub(crate) fn symbol_text(form: &Datum) -> Option<&str> {
     match form {
         Datum::Other(word) => Some(word.strip_prefix(':').unwrap_or(word)),
         Datum::Text(word) => Some(word),
@@ -214,13 +232,13 @@ pub(crate) fn word(form: &Datum) -> Option<&str> {
 }
 
 /// Returns the items of a collection, or an empty slice for any other form.
-pub(crate) fn items(form: &Datum) -> &[Datum] {
+pub(crate) fn collection_items(form: &Datum) -> &[Datum] {
     if let Datum::List(items) = form { items } else { &[] }
 }
 
 /// Both items of a pair.
-pub(crate) fn pair(form: &Datum) -> Option<(&Datum, &Datum)> {
-    if let [a, b] = items(form) { Some((a, b)) } else { None }
+pub(crate) fn as_pair(form: &Datum) -> Option<(&Datum, &Datum)> {
+    if let [a, b] = collection_items(form) { Some((a, b)) } else { None }
 }
 
 /// Formats a form as EDN.
@@ -236,13 +254,13 @@ pub(crate) fn to_edn(form: &Datum) -> String {
 
 /// A value as reports show it: at most 48 characters of EDN, with control characters escaped. A long list is
 /// shortened to its last items.
-pub fn brief(form: &Datum) -> String {
-    let all = items(form);
+pub fn abbreviated_edn(form: &Datum) -> String {
+    let all = collection_items(form);
     let text = match all.len().checked_sub(6) {
         Some(hidden @ 2..) => {
             format!("[.. {}", &to_edn(&Datum::List(all[hidden..].to_vec()))[1..])
         }
         _ => to_edn(form),
     };
-    super::picture::tame(&text, 48)
+    super::picture::escape_and_truncate(&text, 48)
 }

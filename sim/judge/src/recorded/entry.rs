@@ -2,19 +2,21 @@
 //! and printed as one line of EDN. Both syntaxes go through the same field extraction, so an event means the
 //! same in either.
 
-use super::edn::{Parser, brief, items, pair, to_edn, word};
-use super::picture::tame;
+use super::edn::{EdnParser, abbreviated_edn, as_pair, collection_items, symbol_text, to_edn};
+use super::picture::escape_and_truncate;
 use super::{json, print};
 use crate::datum::Datum;
 
 /// Operations whose invocation needs a value. If a misspelt `value` were accepted, any history would pass.
-const NEEDS_INPUT: [&str; 8] = ["write", "put", "cas", "add", "append", "enqueue", "send", "txn"];
+const OPS_NEEDING_INPUT: [&str; 8] =
+    ["write", "put", "cas", "add", "append", "enqueue", "send", "txn"];
 /// Operations whose `ok` completion needs a `value` field.
-const NEEDS_OUTPUT: [&str; 8] = ["read", "get", "dequeue", "poll", "drain", "txn", "range", "scan"];
+const OPS_NEEDING_OUTPUT: [&str; 8] =
+    ["read", "get", "dequeue", "poll", "drain", "txn", "range", "scan"];
 
 /// The `:type` of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum JepsenEventType {
     /// The operation starts.
     Invoke,
     /// The operation took effect.
@@ -25,22 +27,30 @@ pub enum Kind {
     Info,
 }
 
-impl Kind {
+impl JepsenEventType {
     /// The name in a history, without a colon.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Kind::Invoke => "invoke",
-            Kind::Ok => "ok",
-            Kind::Fail => "fail",
-            Kind::Info => "info",
+            JepsenEventType::Invoke => "invoke",
+            JepsenEventType::Ok => "ok",
+            JepsenEventType::Fail => "fail",
+            JepsenEventType::Info => "info",
         }
     }
 
-    pub(crate) fn named(name: &str) -> Result<Kind, String> {
-        let all = [Kind::Invoke, Kind::Ok, Kind::Fail, Kind::Info];
-        let kind = all.into_iter().find(|kind| kind.word() == name);
+    pub(crate) fn from_name(name: &str) -> Result<JepsenEventType, String> {
+        let all = [
+            JepsenEventType::Invoke,
+            JepsenEventType::Ok,
+            JepsenEventType::Fail,
+            JepsenEventType::Info,
+        ];
+        let kind = all.into_iter().find(|kind| kind.as_str() == name);
         kind.ok_or_else(|| {
-            format!("unknown type `{}`; expected invoke, ok, fail or info", tame(name, 24))
+            format!(
+                "unknown type `{}`; expected invoke, ok, fail or info",
+                escape_and_truncate(name, 24)
+            )
         })
     }
 }
@@ -48,9 +58,9 @@ impl Kind {
 /// One event of a Jepsen history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Entry {
+pub struct JepsenEvent {
     /// `:type`.
-    pub kind: Kind,
+    pub kind: JepsenEventType,
     /// `:process`, which pairs a completion with its invocation.
     pub process: Option<String>,
     /// `:f`, the name of the operation, without a colon.
@@ -65,14 +75,14 @@ pub struct Entry {
     pub time_ns: Option<u64>,
     /// `:final?`: the operation belongs to the read-back at the end of a test.
     pub is_final: bool,
-    /// `:after`, on an invocation: the operation takes effect after the one invoked with this `:index`.
-    pub after: Option<i64>,
+    /// `:after_index`, on an invocation: the operation takes effect after the one invoked with this `:index`.
+    pub after_index: Option<i64>,
 }
 
-impl Entry {
+impl JepsenEvent {
     /// An event with no process, key or value.
-    pub fn new(kind: Kind, f: &str) -> Entry {
-        Entry {
+    pub fn new(kind: JepsenEventType, f: &str) -> JepsenEvent {
+        JepsenEvent {
             kind,
             process: None,
             f: f.to_string(),
@@ -81,21 +91,24 @@ impl Entry {
             index: None,
             time_ns: None,
             is_final: false,
-            after: None,
+            after_index: None,
         }
     }
 
     /// Returns a one-sentence message with the problem and the expected input.
-    pub fn parse(line: &str) -> Result<Option<Entry>, String> {
-        let fields = Fields::of(one_map(line.trim())?);
+    pub fn parse(line: &str) -> Result<Option<JepsenEvent>, String> {
+        let fields = EventFields::of(parse_single_map(line.trim())?);
         let has_f = fields.has("f");
         let has_value = fields.has("value");
-        let Some(entry) = fields.entry()? else { return Ok(None) };
+        let Some(entry) = fields.into_event()? else { return Ok(None) };
         if !has_f {
             return Err("an operation without `f`; expected its name, such as `read`".to_string());
         }
         entry.check_input()?;
-        if entry.kind == Kind::Ok && !has_value && NEEDS_OUTPUT.contains(&entry.f.as_str()) {
+        if entry.kind == JepsenEventType::Ok
+            && !has_value
+            && OPS_NEEDING_OUTPUT.contains(&entry.f.as_str())
+        {
             return Err(format!(
                 "a `{}` completed `ok` without `value`; expected its result, or null if it found nothing",
                 entry.f
@@ -105,25 +118,28 @@ impl Entry {
     }
 
     /// The event as one line of EDN, without a newline.
-    pub fn edn(&self) -> String {
+    pub fn to_edn(&self) -> String {
         let mut fields = Vec::new();
         fields.extend(self.index.map(|index| format!(":index {index}")));
         fields.extend(self.time_ns.map(|time| format!(":time {time}")));
-        fields.push(format!(":type :{}", self.kind.word()));
-        fields.extend(self.process.iter().map(|name| format!(":process {}", print::process(name))));
-        fields.push(format!(":f {}", print::keyword(&self.f)));
-        fields.extend(self.key.iter().map(|key| format!(":key {}", print::value(key))));
+        fields.push(format!(":type :{}", self.kind.as_str()));
+        fields.extend(
+            self.process.iter().map(|name| format!(":process {}", print::format_process(name))),
+        );
+        fields.push(format!(":f {}", print::format_keyword(&self.f)));
+        fields.extend(self.key.iter().map(|key| format!(":key {}", print::format_value(key))));
         let mut value = self.value.clone();
-        name_micro_operations(&self.f, &mut value);
-        fields.push(format!(":value {}", print::value(&value)));
+        keywordize_micro_ops(&self.f, &mut value);
+        fields.push(format!(":value {}", print::format_value(&value)));
         fields.extend(self.is_final.then(|| ":final? true".to_string()));
-        fields.extend(self.after.map(|after| format!(":after {after}")));
+        fields.extend(self.after_index.map(|after| format!(":after {after}")));
         format!("{{{}}}", fields.join(", "))
     }
 
     /// Rejects an invocation that lacks its argument.
     pub(crate) fn check_input(&self) -> Result<(), String> {
-        let needed = self.kind == Kind::Invoke && NEEDS_INPUT.contains(&self.f.as_str());
+        let needed =
+            self.kind == JepsenEventType::Invoke && OPS_NEEDING_INPUT.contains(&self.f.as_str());
         if needed && self.value == Datum::Absent {
             let f = &self.f;
             return Err(format!(
@@ -135,29 +151,36 @@ impl Entry {
 }
 
 /// The only map in a line of JSON or EDN.
-fn one_map(line: &str) -> Result<Datum, String> {
-    const EXPECTED: &str = "expected one JSON object or one EDN map";
+fn parse_single_map(line: &str) -> Result<Datum, String> {
+    const EXPECTED_INPUT_HINT: &str = "expected one JSON object or one EDN map";
     if line.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"')) {
-        return json::parse(line).map_err(|why| format!("{why}; {EXPECTED}"));
+        return json::parse_json_value(line).map_err(|why| format!("{why}; {EXPECTED_INPUT_HINT}"));
     }
-    let mut parser = Parser::default();
-    let maps = parser.line(line).map_err(|why| format!("not JSON or EDN: {why}; {EXPECTED}"))?;
+    let mut parser = EdnParser::default();
+    let maps = parser
+        .feed_line(line)
+        .map_err(|why| format!("not JSON or EDN: {why}; {EXPECTED_INPUT_HINT}"))?;
     match <[Datum; 1]>::try_from(maps) {
         Ok([map]) if parser.is_complete() && line.starts_with(['{', '#']) => Ok(map),
-        _ => Err(format!("`{}` is not an operation; {EXPECTED}", tame(line, 48))),
+        _ => Err(format!(
+            "`{}` is not an operation; {EXPECTED_INPUT_HINT}",
+            escape_and_truncate(line, 48)
+        )),
     }
 }
 
 /// The `[name value]` pairs of an event's map.
-pub(crate) struct Fields(Vec<Datum>);
+pub(crate) struct EventFields(Vec<Datum>);
 
-impl Fields {
-    pub(crate) fn of(map: Datum) -> Fields {
-        Fields(if let Datum::List(fields) = map { fields } else { Vec::new() })
+impl EventFields {
+    pub(crate) fn of(map: Datum) -> EventFields {
+        EventFields(if let Datum::List(fields) = map { fields } else { Vec::new() })
     }
 
     fn position(&self, wanted: &str) -> Option<usize> {
-        self.0.iter().position(|field| pair(field).and_then(|(key, _)| name(key)) == Some(wanted))
+        self.0
+            .iter()
+            .position(|field| as_pair(field).and_then(|(key, _)| as_name(key)) == Some(wanted))
     }
 
     fn has(&self, name: &str) -> bool {
@@ -172,55 +195,59 @@ impl Fields {
     }
 
     /// The event, or `None` for the nemesis. A missing `f` means `txn`, as in Elle's histories.
-    pub(crate) fn entry(mut self) -> Result<Option<Entry>, String> {
+    pub(crate) fn into_event(mut self) -> Result<Option<JepsenEvent>, String> {
         let process = self.take("process");
-        if process.as_ref().and_then(name) == Some("nemesis") {
+        if process.as_ref().and_then(as_name) == Some("nemesis") {
             return Ok(None);
         }
         let kind = self.take("type");
         let kind = kind.ok_or("an operation without `:type`; expected invoke, ok, fail or info")?;
-        let kind = name(&kind).map_or_else(|| Kind::named(&to_edn(&kind)), Kind::named)?;
+        let kind = as_name(&kind).map_or_else(
+            || JepsenEventType::from_name(&to_edn(&kind)),
+            JepsenEventType::from_name,
+        )?;
         let f = if self.has("f") {
             let f = self.take("f").unwrap_or(Datum::Absent);
-            let wrong = || format!("`f` is {}; expected a name, such as `read`", brief(&f));
-            name(&f).ok_or_else(wrong)?.to_string()
+            let wrong =
+                || format!("`f` is {}; expected a name, such as `read`", abbreviated_edn(&f));
+            as_name(&f).ok_or_else(wrong)?.to_string()
         } else {
             "txn".to_string()
         };
-        let mut entry = Entry::new(kind, &f);
+        let mut entry = JepsenEvent::new(kind, &f);
         entry.process = process.map(|process| match process {
             Datum::Text(name) => name,
             other => to_edn(&other),
         });
         entry.key = self.take("key");
         entry.value = self.take("value").unwrap_or(Datum::Absent);
-        name_micro_operations(&f, &mut entry.value);
-        entry.index = self.take("index").as_ref().and_then(integer);
+        keywordize_micro_ops(&f, &mut entry.value);
+        entry.index = self.take("index").as_ref().and_then(as_integer);
         entry.time_ns = self.take("time").and_then(|time| to_edn(&time).parse().ok());
         let is_final = self.take("final?").or_else(|| self.take("final"));
         entry.is_final = is_final == Some(Datum::Bool(true));
-        entry.after = self.take("after").as_ref().and_then(integer);
+        entry.after_index = self.take("after").as_ref().and_then(as_integer);
         Ok(Some(entry))
     }
 }
 
-fn integer(value: &Datum) -> Option<i64> {
+fn as_integer(value: &Datum) -> Option<i64> {
     if let Datum::Int(n) = value { Some(*n) } else { None }
 }
 
 /// A keyword, symbol or string, without a leading colon.
-fn name(value: &Datum) -> Option<&str> {
-    word(value).map(|word| word.trim_start_matches(':'))
+fn as_name(value: &Datum) -> Option<&str> {
+    symbol_text(value).map(|word| word.trim_start_matches(':'))
 }
 
 /// Turns the names of micro-operations into keywords: JSON can only spell them as strings.
-pub(crate) fn name_micro_operations(f: &str, value: &mut Datum) {
-    let is_step = |step: &Datum| match (f, items(step)) {
-        ("txn" | "send" | "poll", [first, ..]) => name(first).is_some_and(|first| {
+pub(crate) fn keywordize_micro_ops(f: &str, value: &mut Datum) {
+    let is_step = |step: &Datum| match (f, collection_items(step)) {
+        ("txn" | "send" | "poll", [first, ..]) => as_name(first).is_some_and(|first| {
             matches!(first, "r" | "w" | "read" | "write" | "append" | "send" | "poll")
         }),
         ("read" | "write", [first, _, _]) => {
-            name(first).is_some_and(|first| matches!(first, "r" | "w" | "read" | "write"))
+            as_name(first).is_some_and(|first| matches!(first, "r" | "w" | "read" | "write"))
         }
         _ => false,
     };

@@ -7,55 +7,62 @@
 
 use std::collections::BTreeSet;
 
-use super::edn::{items, pair, word};
+use super::edn::{as_pair, collection_items, symbol_text};
 use super::options::Model;
-use super::picture::tame;
-use super::recording::Call;
+use super::picture::escape_and_truncate;
+use super::recording::RecordedOp;
 use crate::datum::Datum;
 use crate::history::Status;
 
 /// Returns the micro-operations of `value`, if it is a transaction.
-pub(crate) fn steps(value: &Datum) -> impl Iterator<Item = (&str, &Datum)> {
-    items(value).iter().filter_map(|step| match items(step) {
-        [f @ Datum::Other(_), _, value] => Some((word(f)?, value)),
+pub(crate) fn txn_micro_ops(value: &Datum) -> impl Iterator<Item = (&str, &Datum)> {
+    collection_items(value).iter().filter_map(|step| match collection_items(step) {
+        [f @ Datum::Other(_), _, value] => Some((symbol_text(f)?, value)),
         _ => None,
     })
 }
 
 /// Whether values are `[key value]`.
-pub(crate) fn tupled(calls: &[Call]) -> bool {
-    let fits = |call: &Call| match (call.f.as_str(), pair(&call.input)) {
+pub(crate) fn has_key_value_tuples(calls: &[RecordedOp]) -> bool {
+    let fits = |call: &RecordedOp| match (call.f.as_str(), as_pair(&call.input)) {
         _ if call.key.is_some() => false,
         ("range" | "scan", _) => true,
         ("assign" | "subscribe", _) | (_, None | Some((Datum::List(_), _))) => false,
-        ("cas", Some((_, value))) => pair(value).is_some(),
+        ("cas", Some((_, value))) => as_pair(value).is_some(),
         _ => true,
     };
     calls.iter().all(fits)
 }
 
 /// Returns an operation's value without its key.
-pub(crate) fn without_key(value: &Datum, tupled: bool) -> &Datum {
-    pair(value).filter(|_| tupled).map_or(value, |(_, value)| value)
+pub(crate) fn value_without_key(value: &Datum, tupled: bool) -> &Datum {
+    as_pair(value).filter(|_| tupled).map_or(value, |(_, value)| value)
 }
 
 /// Infers the model of `calls`. Rejects a workload that no model covers completely.
-pub(crate) fn model(calls: &[Call], tupled: bool, has_init: bool) -> Result<Model, String> {
-    let model = closest(calls, tupled)?;
-    let has_steps = |call: &Call| steps(without_key(&call.input, tupled)).next().is_some();
+pub(crate) fn infer_model(
+    calls: &[RecordedOp],
+    tupled: bool,
+    has_init: bool,
+) -> Result<Model, String> {
+    let model = guess_model(calls, tupled)?;
+    let has_steps =
+        |call: &RecordedOp| txn_micro_ops(value_without_key(&call.input, tupled)).next().is_some();
     let transactional =
         matches!(model, Model::MultiRegister | Model::ListAppend | Model::RwRegister);
-    let known =
-        |call: &&Call| names(model).contains(&call.f.as_str()) || transactional && has_steps(call);
+    let known = |call: &&RecordedOp| {
+        model_op_names(model).contains(&call.f.as_str()) || transactional && has_steps(call)
+    };
     if let Some(call) = calls.iter().find(|call| !known(call)) {
         return Err(call.invalid_op_error(&format!(
             "no model for this workload; the closest is {}, which supports {}; `judge --help` \
              lists all models",
-            model.word(),
-            names(model).join(", ")
+            model.as_str(),
+            model_op_names(model).join(", ")
         )));
     }
-    let collection = |call: &&Call| matches!(without_key(&call.output, tupled), Datum::List(_));
+    let collection =
+        |call: &&RecordedOp| matches!(value_without_key(&call.output, tupled), Datum::List(_));
     let only_reads = model == Model::Register && calls.iter().all(|call| call.f == "read");
     match calls.iter().find(collection).filter(|_| only_reads && !has_init) {
         Some(call) => Err(call.invalid_op_error(
@@ -66,7 +73,7 @@ pub(crate) fn model(calls: &[Call], tupled: bool, has_init: bool) -> Result<Mode
 }
 
 /// The names of a model's operations.
-fn names(model: Model) -> &'static [&'static str] {
+fn model_op_names(model: Model) -> &'static [&'static str] {
     match model {
         Model::Register => &["read", "write"],
         Model::CasRegister => &["read", "write", "cas"],
@@ -84,11 +91,12 @@ fn names(model: Model) -> &'static [&'static str] {
 }
 
 /// The model that the operations' names and values suggest.
-fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
+fn guess_model(calls: &[RecordedOp], tupled: bool) -> Result<Model, String> {
     let names: BTreeSet<&str> = calls.iter().map(|call| call.f.as_str()).collect();
     let any = |some: &[&str]| some.iter().any(|name| names.contains(name));
     let values = || calls.iter().flat_map(|call| [&call.input, &call.output]);
-    let mut steps = values().flat_map(|value| steps(without_key(value, tupled))).peekable();
+    let mut steps =
+        values().flat_map(|value| txn_micro_ops(value_without_key(value, tupled))).peekable();
     Ok(if any(&["send", "poll", "assign", "subscribe"]) {
         Model::Kafka
     } else if any(&["txn"]) || steps.peek().is_some() {
@@ -100,7 +108,8 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
             _ => None,
         };
         let lists = |(_, value): (&str, &Datum)| matches!(value, Datum::List(_));
-        let mut read = values().flat_map(|value| self::steps(without_key(value, tupled)));
+        let mut read =
+            values().flat_map(|value| self::txn_micro_ops(value_without_key(value, tupled)));
         let by_reads = || if read.any(lists) { Model::ListAppend } else { Model::RwRegister };
         steps.find_map(implied_model).unwrap_or_else(by_reads)
     } else if any(&["enqueue", "dequeue", "drain"]) {
@@ -110,7 +119,7 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
     } else if any(&["get", "put", "delete", "range", "scan"]) {
         Model::Kv
     } else if any(&["add", "broadcast"]) {
-        set_or_counter(calls, tupled)
+        infer_set_or_counter(calls, tupled)
     } else if any(&["append"]) {
         Model::Log
     } else if any(&["cas"]) {
@@ -118,7 +127,7 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
     } else if any(&["read", "write"]) || calls.is_empty() {
         Model::Register
     } else {
-        let names = tame(&names.into_iter().collect::<Vec<_>>().join(", "), 80);
+        let names = escape_and_truncate(&names.into_iter().collect::<Vec<_>>().join(", "), 80);
         return Err(format!(
             "no model supports the operations {names}; `judge --help` lists all models"
         ));
@@ -127,11 +136,13 @@ fn closest(calls: &[Call], tupled: bool) -> Result<Model, String> {
 
 /// Chooses between set and counter. Reads of a set return a collection, and reads of a counter
 /// return a number. Without read results, adding the same number twice implies a counter.
-fn set_or_counter(calls: &[Call], tupled: bool) -> Model {
-    let (reads, adds): (Vec<&Call>, Vec<&Call>) = calls.iter().partition(|call| call.f == "read");
-    let mut found = reads.iter().map(|call| without_key(&call.output, tupled));
+fn infer_set_or_counter(calls: &[RecordedOp], tupled: bool) -> Model {
+    let (reads, adds): (Vec<&RecordedOp>, Vec<&RecordedOp>) =
+        calls.iter().partition(|call| call.f == "read");
+    let mut found = reads.iter().map(|call| value_without_key(&call.output, tupled));
     let distinct: BTreeSet<&Datum> = adds.iter().map(|call| &call.input).collect();
-    let numbers = adds.iter().all(|call| matches!(without_key(&call.input, tupled), Datum::Int(_)));
+    let numbers =
+        adds.iter().all(|call| matches!(value_without_key(&call.input, tupled), Datum::Int(_)));
     match found.find(|value| **value != Datum::Absent) {
         Some(Datum::Int(_)) => Model::Counter,
         None if numbers && distinct.len() < adds.len() => Model::Counter,
@@ -141,10 +152,11 @@ fn set_or_counter(calls: &[Call], tupled: bool) -> Model {
 
 /// Whether keys start as the empty string: some `get` returns it, and no operation or result
 /// implies absent keys.
-pub(crate) fn begins_empty(calls: &[Call], tupled: bool) -> bool {
+pub(crate) fn keys_start_empty(calls: &[RecordedOp], tupled: bool) -> bool {
     let empty = Datum::Text(String::new());
     let gets = calls.iter().filter(|call| call.f == "get" && call.status == Status::Ok);
-    let found = |value: &Datum| gets.clone().any(|call| without_key(&call.output, tupled) == value);
+    let found =
+        |value: &Datum| gets.clone().any(|call| value_without_key(&call.output, tupled) == value);
     let implies_absence =
         calls.iter().any(|call| matches!(call.f.as_str(), "cas" | "delete" | "read"));
     !implies_absence && found(&empty) && !found(&Datum::Absent)

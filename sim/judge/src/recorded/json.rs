@@ -4,25 +4,25 @@
 
 use serde_json::Value;
 
-use super::picture::tame;
+use super::picture::escape_and_truncate;
 use crate::datum::Datum;
 
 /// The deepest nesting. The EDN reader has the same limit, so every event can be printed and read back.
-const DEPTH: usize = 64;
+const MAX_NESTING_DEPTH: usize = 64;
 
 /// Parses one JSON value.
-pub(crate) fn parse(text: &str) -> Result<Datum, String> {
+pub(crate) fn parse_json_value(text: &str) -> Result<Datum, String> {
     let value = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
-    convert(&value, 0)
+    json_to_datum(&value, 0)
 }
 
-fn convert(value: &Value, depth: usize) -> Result<Datum, String> {
+fn json_to_datum(value: &Value, depth: usize) -> Result<Datum, String> {
     match value {
-        Value::Array(_) | Value::Object(_) if depth >= DEPTH => {
-            Err(format!("nested more than {DEPTH} levels deep"))
+        Value::Array(_) | Value::Object(_) if depth >= MAX_NESTING_DEPTH => {
+            Err(format!("nested more than {MAX_NESTING_DEPTH} levels deep"))
         }
         Value::Array(items) => {
-            let items = items.iter().map(|item| convert(item, depth + 1));
+            let items = items.iter().map(|item| json_to_datum(item, depth + 1));
             Ok(Datum::List(items.collect::<Result<_, _>>()?))
         }
         Value::Object(fields) => {
@@ -30,7 +30,10 @@ fn convert(value: &Value, depth: usize) -> Result<Datum, String> {
             let depth = if depth == 0 { 1 } else { depth + 2 };
             let mut pairs = Vec::new();
             for (key, value) in fields {
-                pairs.push(Datum::List(vec![Datum::Text(key.clone()), convert(value, depth)?]));
+                pairs.push(Datum::List(vec![
+                    Datum::Text(key.clone()),
+                    json_to_datum(value, depth)?,
+                ]));
             }
             pairs.sort();
             Ok(Datum::List(pairs))
@@ -41,30 +44,31 @@ fn convert(value: &Value, depth: usize) -> Result<Datum, String> {
 
 /// Tracks strings and braces in JSON text.
 #[derive(Default)]
-struct Nesting {
-    braces: usize,
+struct JsonNesting {
+    brace_depth: usize,
     in_string: bool,
-    escaped: bool,
+    after_backslash: bool,
 }
 
-impl Nesting {
+impl JsonNesting {
     fn advance(&mut self, c: char) {
         match c {
-            _ if self.escaped => self.escaped = false,
-            '\\' if self.in_string => self.escaped = true,
+            _ if self.after_backslash => self.after_backslash = false,
+            '\\' if self.in_string => self.after_backslash = true,
             '"' => self.in_string = !self.in_string,
-            '{' if !self.in_string => self.braces += 1,
-            '}' if !self.in_string => self.braces = self.braces.saturating_sub(1),
+            '{' if !self.in_string => self.brace_depth += 1,
+            '}' if !self.in_string => self.brace_depth = self.brace_depth.saturating_sub(1),
             _ => {}
         }
     }
 }
 
 /// Whether a line has one of these keys outside nested objects. The line may be a fragment of an object.
-pub(crate) fn has_key(line: &str, keys: &[&str]) -> bool {
-    let mut nesting = Nesting { braces: usize::from(line.starts_with('"')), ..Nesting::default() };
+pub(crate) fn has_top_level_key(line: &str, keys: &[&str]) -> bool {
+    let mut nesting =
+        JsonNesting { brace_depth: usize::from(line.starts_with('"')), ..JsonNesting::default() };
     line.char_indices().any(|(at, c)| {
-        let starts_string = c == '"' && !nesting.in_string && nesting.braces == 1;
+        let starts_string = c == '"' && !nesting.in_string && nesting.brace_depth == 1;
         nesting.advance(c);
         let is_key = |key: &&str| {
             let rest = line[at + 1..].strip_prefix(key).and_then(|rest| rest.strip_prefix('"'));
@@ -76,32 +80,32 @@ pub(crate) fn has_key(line: &str, keys: &[&str]) -> bool {
 
 /// Splits a stream of JSON text into events.
 #[derive(Default)]
-pub(crate) struct Splitter {
-    nesting: Nesting,
+pub(crate) struct JsonEventSplitter {
+    nesting: JsonNesting,
     /// The text of the object that is not closed yet.
-    object: String,
+    partial_object: String,
     in_array: bool,
     /// Whether an array around the events has ended.
-    pub closed: bool,
+    pub outer_array_closed: bool,
 }
 
-impl Splitter {
+impl JsonEventSplitter {
     /// The objects that end in this line.
-    pub(crate) fn line(&mut self, line: &str) -> Result<Vec<Datum>, String> {
+    pub(crate) fn feed_line(&mut self, line: &str) -> Result<Vec<Datum>, String> {
         let mut objects = Vec::new();
         for (at, c) in line.char_indices() {
-            if self.nesting.braces > 0 || c == '{' {
-                self.closed = false;
+            if self.nesting.brace_depth > 0 || c == '{' {
+                self.outer_array_closed = false;
                 self.nesting.advance(c);
-                self.object.push(c);
-                if self.nesting.braces == 0 {
-                    objects.push(parse(&std::mem::take(&mut self.object))?);
+                self.partial_object.push(c);
+                if self.nesting.brace_depth == 0 {
+                    objects.push(parse_json_value(&std::mem::take(&mut self.partial_object))?);
                 }
             } else if c == if self.in_array { ']' } else { '[' } {
-                self.closed = self.in_array;
+                self.outer_array_closed = self.in_array;
                 self.in_array = !self.in_array;
             } else if c != ',' && !c.is_whitespace() {
-                let found = tame(line[at..].trim_end(), 24);
+                let found = escape_and_truncate(line[at..].trim_end(), 24);
                 return Err(format!("found `{found}`; expected the JSON object of an event"));
             }
         }
@@ -110,6 +114,6 @@ impl Splitter {
 
     /// Whether every object and array has ended.
     pub(crate) fn is_complete(&self) -> bool {
-        self.nesting.braces == 0 && !self.in_array
+        self.nesting.brace_depth == 0 && !self.in_array
     }
 }

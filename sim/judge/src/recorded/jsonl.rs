@@ -1,6 +1,6 @@
 //! Parses a line of Wavetank's own JSONL, for any model. Models that `crate::parse` supports are
 //! delegated to it. The others, and `kv` with ranges or deletes, become a `Recording`. `in` is the
-//! invocation's value (a list for `cas`, `range` and `txn`, otherwise its single item), and `out`
+//! invocation's value (a list for `cas`, `range` and `txn`, otherwise its single item), and `output`
 //! is the completion's value. Positions are renumbered, with invocations first on ties. The fields
 //! and their limits are those of `crate::parse`.
 
@@ -8,12 +8,12 @@ use serde_json::{Map, Value};
 
 use super::dialect::Dialect;
 use super::options::{Model, Options};
-use super::recording::{Call, Recording};
+use super::recording::{RecordedOp, Recording};
 use super::report::Report;
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::judgement::{Content, History};
-use crate::line::{check_format, id, nil_is_absent, ops, raw};
+use crate::line::{check_format, ops_array, parse_history_id, parse_nil_is_absent, parse_raw_op};
 
 /// A parsed JSONL line.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub enum Line {
 /// Returns a one-sentence message if the line is not a valid history.
 pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     let why = match crate::parse(text) {
-        Ok(history) if any_succeeded(&history) => return Ok(Line::History(history)),
+        Ok(history) if any_op_succeeded(&history) => return Ok(Line::History(history)),
         Ok(history) => {
             let line: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
             let named = Model::ALL.iter().find(|(word, _)| line["model"] == *word);
@@ -46,7 +46,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     let named = Model::ALL.iter().find(|(word, _)| line.get("model").is_some_and(|m| m == word));
     let is_range_or_delete = |op: &Value| op["f"] == "range" || op["f"] == "delete";
     let model = match named.map(|(_, model)| *model) {
-        Some(Model::Kv) if ops(&line).is_ok_and(|ops| ops.iter().any(is_range_or_delete)) => {
+        Some(Model::Kv) if ops_array(&line).is_ok_and(|ops| ops.iter().any(is_range_or_delete)) => {
             Model::Kv
         }
         Some(Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Kafka) => {
@@ -61,7 +61,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
         None => return Err(why),
     };
     check_format(&line)?;
-    let mut recording = recording(&line)?;
+    let mut recording = parse_recording(&line)?;
     let init = match line.get("init") {
         Some(Value::Object(keys)) => {
             for (key, value) in keys {
@@ -69,7 +69,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
                 let number = key.parse().ok().map(Datum::Int);
                 let text = Datum::Text(key.clone());
                 let key = number.filter(|_| !keys_have_type_of(&recording, &text)).unwrap_or(text);
-                recording.inits.insert(key, Datum::of(value));
+                recording.initial_values.insert(key, Datum::of(value));
             }
             Datum::Absent
         }
@@ -77,13 +77,13 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     };
     let model = Some(model);
     let init = Some(init);
-    let nil_reads_any = !nil_is_absent(&line)?;
+    let nil_reads_any = !parse_nil_is_absent(&line)?;
     let options =
         Options { model, init, nil_reads_any, failed_cas_compared: false, ..options.clone() };
-    Ok(Line::Judged(id(&line)?, recording.judge(&options)?))
+    Ok(Line::Judged(parse_history_id(&line)?, recording.judge(&options)?))
 }
 
-fn any_succeeded(history: &History) -> bool {
+fn any_op_succeeded(history: &History) -> bool {
     match &history.content {
         Content::Parts(parts) => {
             parts.iter().flat_map(|part| &part.ops).any(|op| op.end().is_some())
@@ -94,42 +94,43 @@ fn any_succeeded(history: &History) -> bool {
 
 /// Whether the recording's keys have the same type as `like`.
 fn keys_have_type_of(recording: &Recording, like: &Datum) -> bool {
-    use super::edn::items;
-    let key = recording.calls.iter().find_map(|call| match call.f.as_str() {
-        "txn" => items(items(&call.input).first()?).get(1),
+    use super::edn::collection_items;
+    let key = recording.ops.iter().find_map(|call| match call.f.as_str() {
+        "txn" => collection_items(collection_items(&call.input).first()?).get(1),
         _ => call.key.as_ref(),
     });
     key.is_none_or(|key| std::mem::discriminant(key) == std::mem::discriminant(like))
 }
 
-fn recording(line: &Map<String, Value>) -> Result<Recording, String> {
+fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
     let mut calls = Vec::new();
-    for (i, json) in ops(line)?.iter().enumerate() {
-        let op = raw(json).map_err(|why| format!("op {}: {why}", i + 1))?;
+    for (i, json) in ops_array(line)?.iter().enumerate() {
+        let op = parse_raw_op(json).map_err(|why| format!("op {}: {why}", i + 1))?;
         let input = match (op.f, op.input) {
             ("cas" | "range" | "txn", all) => Datum::List(all.iter().map(Datum::of).collect()),
             (_, []) => Datum::Absent,
             (_, [one]) => Datum::of(one),
             _ => return Err(format!("op {}: more than one value in `in`", i + 1)),
         };
-        calls.push(Call {
+        calls.push(RecordedOp {
             id: op.id.clone(),
             process: op.client.unwrap_or_else(|| "-".to_string()),
             f: op.f.to_string(),
             key: op.key.map(|_| Datum::of(&json["key"])),
             input,
-            output: if op.status == Status::Ok { Datum::of(op.out) } else { Datum::Absent },
+            output: if op.status == Status::Ok { Datum::of(op.output) } else { Datum::Absent },
             call: op.call,
             ret: op.ret,
             status: op.status,
             is_final: false,
             index: None,
-            after: None,
+            after_index: None,
         });
     }
     calls.sort_by_key(|call| call.call);
-    let ends =
-        |(n, call): (usize, &Call)| [Some((call.call, false, n)), call.ret.map(|at| (at, true, n))];
+    let ends = |(n, call): (usize, &RecordedOp)| {
+        [Some((call.call, false, n)), call.ret.map(|at| (at, true, n))]
+    };
     let mut events: Vec<_> = calls.iter().enumerate().flat_map(ends).flatten().collect();
     events.sort_unstable();
     let mut recording = Recording::new(Dialect::Jsonl);
@@ -140,6 +141,6 @@ fn recording(line: &Map<String, Value>) -> Result<Recording, String> {
         }
         recording.events.push((n, 0));
     }
-    recording.calls = calls;
+    recording.ops = calls;
     Ok(recording)
 }

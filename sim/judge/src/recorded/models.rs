@@ -14,54 +14,59 @@ mod rw;
 mod set;
 mod txn;
 
-use super::edn::brief;
+use super::edn::abbreviated_edn;
 use super::options::{Consistency, Model};
-use super::view::{Case, Outcome};
+use super::view::{ModelCheckOutcome, ResolvedHistory};
 use crate::datum::Datum;
 
 /// Checks the prefix of a history up to event `last`.
-pub(crate) fn check(case: &Case<'_>, last: i64) -> Result<Outcome, String> {
-    let mut outcome = Outcome::default();
+pub(crate) fn check_prefix(
+    case: &ResolvedHistory<'_>,
+    last: i64,
+) -> Result<ModelCheckOutcome, String> {
+    let mut outcome = ModelCheckOutcome::default();
     let mut budget = case.options.budget;
-    let mut objects = case.objects(last)?;
+    let mut objects = case.ops_by_object(last)?;
     // Smallest objects first, because a large one may exhaust the budget.
     objects.sort_by_key(Vec::len);
-    let eventual = counter::eventual(case);
+    let eventual = counter::checks_final_reads_only(case);
     for views in &objects {
         let budget = &mut budget;
         let outcome = &mut outcome;
         match case.model {
-            _ if case.durable() => durable::check(case, views, outcome),
-            Model::Kv if case.ranges => map::ranges(case, views, budget, outcome),
-            Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Mutex => {
-                registers::check(case, views, budget, outcome)
+            _ if case.is_durability_only() => durable::check_durability(case, views, outcome),
+            Model::Kv if case.has_range_reads => {
+                map::check_kv_with_ranges(case, views, budget, outcome)
             }
-            Model::MultiRegister => map::registers(case, views, budget, outcome),
-            Model::Set => set::check(case, views, budget, outcome),
-            Model::Counter => counter::check(case, (views, eventual), budget, outcome),
-            Model::Queue => queue::check(case, views, budget, outcome),
-            Model::Kafka => partitions::check(case, views, outcome),
-            Model::ListAppend => append::check(case, views, outcome),
-            Model::RwRegister => rw::check(case, views, outcome),
+            Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Mutex => {
+                registers::check_register(case, views, budget, outcome)
+            }
+            Model::MultiRegister => map::check_multi_register(case, views, budget, outcome),
+            Model::Set => set::check_set(case, views, budget, outcome),
+            Model::Counter => counter::check_counter(case, (views, eventual), budget, outcome),
+            Model::Queue => queue::check_queue(case, views, budget, outcome),
+            Model::Kafka => partitions::check_partitions(case, views, outcome),
+            Model::ListAppend => append::check_list_append(case, views, outcome),
+            Model::RwRegister => rw::check_rw_register(case, views, outcome),
         }?;
     }
     Ok(outcome)
 }
 
 /// Returns whether linearizability is checked, and a description of what is and is not checked.
-pub(crate) fn describe_check(case: &Case<'_>) -> Result<(bool, String), String> {
+pub(crate) fn describe_check(case: &ResolvedHistory<'_>) -> Result<(bool, String), String> {
     use Consistency::{Durable, Eventual, Linearizable};
     let model = case.model;
     let level = case.options.consistency;
-    let has_init = case.init != Datum::Absent || !case.recording.inits.is_empty();
+    let has_init = case.default_value != Datum::Absent || !case.recording.initial_values.is_empty();
     let empty = matches!(
         model,
         Model::Set | Model::Queue | Model::Mutex | Model::Kafka | Model::ListAppend
     );
-    if has_init && empty && case.init != Datum::List(Vec::new()) {
+    if has_init && empty && case.default_value != Datum::List(Vec::new()) {
         return Err(format!(
             "the {} model takes no initial value; it always starts empty",
-            model.word()
+            model.as_str()
         ));
     }
     let description = match (model, level) {
@@ -77,7 +82,7 @@ pub(crate) fn describe_check(case: &Case<'_>) -> Result<(bool, String), String> 
         (Model::Set, None | Some(Eventual)) => {
             "no elements are lost or unexpected; not checked: stale reads"
         }
-        (Model::Counter, None | Some(Eventual)) if counter::eventual(case) => {
+        (Model::Counter, None | Some(Eventual)) if counter::checks_final_reads_only(case) => {
             "the final reads equal the sum of the adds; not checked: earlier reads"
         }
         (Model::Counter, None) => {
@@ -91,18 +96,18 @@ pub(crate) fn describe_check(case: &Case<'_>) -> Result<(bool, String), String> 
             "the anomalies of sends and polls; not checked: transactions, committed offsets"
         }
         (_, None | Some(Linearizable)) if model != Model::Kafka => {
-            let from = if case.init == Datum::Absent {
+            let from = if case.default_value == Datum::Absent {
                 String::new()
             } else {
-                format!(", from {}", brief(&case.init))
+                format!(", from {}", abbreviated_edn(&case.default_value))
             };
             return Ok((true, format!("linearizability{from}")));
         }
         (_, level) => {
-            let level = level.map_or("", Consistency::word);
+            let level = level.map_or("", Consistency::as_str);
             return Err(format!(
                 "the {} model does not support the consistency level {level}",
-                model.word()
+                model.as_str()
             ));
         }
     };

@@ -52,8 +52,14 @@ impl Model {
     ];
 
     /// The model's name.
+    pub fn as_str(self) -> &'static str {
+        variant_name(Model::ALL, self)
+    }
+
+    /// The released name of [`Self::as_str`].
+    #[doc(hidden)]
     pub fn word(self) -> &'static str {
-        name_of(Model::ALL, self)
+        self.as_str()
     }
 }
 
@@ -88,12 +94,18 @@ impl Consistency {
     ];
 
     /// The level's name.
+    pub fn as_str(self) -> &'static str {
+        variant_name(Consistency::ALL, self)
+    }
+
+    /// The released name of [`Self::as_str`].
+    #[doc(hidden)]
     pub fn word(self) -> &'static str {
-        name_of(Consistency::ALL, self)
+        self.as_str()
     }
 }
 
-fn name_of<T: PartialEq>(all: &[(&'static str, T)], one: T) -> &'static str {
+fn variant_name<T: PartialEq>(all: &[(&'static str, T)], one: T) -> &'static str {
     all.iter().find(|(_, each)| *each == one).map_or("", |(word, _)| word)
 }
 

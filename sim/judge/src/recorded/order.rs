@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::view::{NO_ORDER, Outcome, View};
-use crate::datum::{Datum, State, mix};
+use super::view::{ModelCheckOutcome, NO_LINEARIZATION_TEXT, OpView};
+use crate::datum::{Datum, HashedValue, mix_hash};
 use crate::tried::VisitedSet;
 
 /// The cost of a step, in visits to entries of the event list.
@@ -18,11 +18,11 @@ const STEP_COST: u64 = 40;
 
 /// A condition on the map, or a change to it, within an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    Is(Datum, Datum),
-    IsNot(Datum, Datum),
+pub(crate) enum MapStep {
+    ExpectEqual(Datum, Datum),
+    ExpectNotEqual(Datum, Datum),
     /// The half-open key range holds exactly these entries. An absent bound means unbounded.
-    Range(Datum, Datum, Vec<(Datum, Datum)>),
+    ExpectRange(Datum, Datum, Vec<(Datum, Datum)>),
     Put(Datum, Datum),
     Append(Datum, Datum),
     Add(Datum, i64),
@@ -32,23 +32,26 @@ pub(crate) enum Step {
 }
 
 /// An operation to linearize, as steps that take effect atomically.
-pub(crate) struct Task<'a> {
-    pub view: View<'a>,
-    pub steps: Vec<Step>,
+pub(crate) struct MapTask<'a> {
+    pub view: OpView<'a>,
+    pub steps: Vec<MapStep>,
     /// For an enqueue, the interval in which its value is dequeued. A value dequeued later cannot
     /// be enqueued first.
     pub dequeue_interval: (i64, i64),
 }
 
-impl<'a> Task<'a> {
-    pub(crate) fn new(view: &View<'a>, steps: Vec<Step>) -> Task<'a> {
-        Task { view: *view, steps, dequeue_interval: (i64::MIN, i64::MAX) }
+impl<'a> MapTask<'a> {
+    pub(crate) fn new(view: &OpView<'a>, steps: Vec<MapStep>) -> MapTask<'a> {
+        MapTask { view: *view, steps, dequeue_interval: (i64::MIN, i64::MAX) }
     }
 
     fn is_read_only(&self) -> bool {
-        self.steps
-            .iter()
-            .all(|step| matches!(step, Step::Is(..) | Step::IsNot(..) | Step::Range(..)))
+        self.steps.iter().all(|step| {
+            matches!(
+                step,
+                MapStep::ExpectEqual(..) | MapStep::ExpectNotEqual(..) | MapStep::ExpectRange(..)
+            )
+        })
     }
 }
 
@@ -56,33 +59,33 @@ impl<'a> Task<'a> {
 struct UndoableMap<'a> {
     entries: BTreeMap<Datum, Datum>,
     /// The value of keys without an entry.
-    init: &'a Datum,
+    default_value: &'a Datum,
     hash: u128,
-    undo: Vec<(Datum, Option<Datum>, u128)>,
-    cost: u64,
+    undo_log: Vec<(Datum, Option<Datum>, u128)>,
+    budget_spent: u64,
 }
 
 impl UndoableMap<'_> {
     fn get(&self, key: &Datum) -> &Datum {
-        self.entries.get(key).unwrap_or(self.init)
+        self.entries.get(key).unwrap_or(self.default_value)
     }
 
     fn put(&mut self, key: Datum, value: Datum) {
-        let key_hash = State::of(&key).hash;
+        let key_hash = HashedValue::of(&key).hash;
         let entry_hash = |value: &Datum| {
-            let hash = State::of(value).hash;
-            mix(mix(key_hash, hash as u64), (hash >> 64) as u64)
+            let hash = HashedValue::of(value).hash;
+            mix_hash(mix_hash(key_hash, hash as u64), (hash >> 64) as u64)
         };
         let hash = self.hash ^ entry_hash(self.get(&key)) ^ entry_hash(&value);
-        let old = match value == *self.init {
+        let old = match value == *self.default_value {
             true => self.entries.remove(&key),
             false => self.entries.insert(key.clone(), value),
         };
-        self.undo.push((key, old, std::mem::replace(&mut self.hash, hash)));
+        self.undo_log.push((key, old, std::mem::replace(&mut self.hash, hash)));
     }
 
     fn roll_back(&mut self, to: usize) {
-        for (key, old, hash) in self.undo.drain(to..).rev() {
+        for (key, old, hash) in self.undo_log.drain(to..).rev() {
             self.hash = hash;
             match old {
                 Some(old) => self.entries.insert(key, old),
@@ -92,29 +95,31 @@ impl UndoableMap<'_> {
     }
 
     /// Applies the step. Returns false if its condition does not hold.
-    fn step(&mut self, step: &Step) -> bool {
-        self.cost += STEP_COST;
+    fn apply_step(&mut self, step: &MapStep) -> bool {
+        self.budget_spent += STEP_COST;
         match step {
-            Step::Is(key, value) => return self.get(key) == value,
-            Step::IsNot(key, value) => return self.get(key) != value,
-            Step::Range(from, to, found) => {
-                self.cost += found.len() as u64;
+            MapStep::ExpectEqual(key, value) => return self.get(key) == value,
+            MapStep::ExpectNotEqual(key, value) => return self.get(key) != value,
+            MapStep::ExpectRange(from, to, found) => {
+                self.budget_spent += found.len() as u64;
                 let within = |(key, _): &(&Datum, &Datum)| *to == Datum::Absent || *key < to;
                 let actual = self.entries.range(from..).take_while(within);
                 return actual.eq(found.iter().map(|(key, value)| (key, value)));
             }
-            Step::Put(key, value) => self.put(key.clone(), value.clone()),
-            Step::Append(key, item) => self.put(key.clone(), self.get(key).with(item, false)),
-            Step::Add(key, more) => {
+            MapStep::Put(key, value) => self.put(key.clone(), value.clone()),
+            MapStep::Append(key, item) => {
+                self.put(key.clone(), self.get(key).appended(item, false))
+            }
+            MapStep::Add(key, more) => {
                 let sum = if let Datum::Int(sum) = self.get(key) { *sum } else { 0 };
                 self.put(key.clone(), Datum::Int(sum.wrapping_add(*more)));
             }
-            Step::Enqueue(value) => {
+            MapStep::Enqueue(value) => {
                 let last = self.entries.keys().next_back();
                 let place = if let Some(Datum::Int(last)) = last { last + 1 } else { 0 };
                 self.put(Datum::Int(place), value.clone());
             }
-            Step::Dequeue(found) => match self.entries.first_key_value() {
+            MapStep::Dequeue(found) => match self.entries.first_key_value() {
                 Some((key, head)) if found.as_ref().is_none_or(|found| found == head) => {
                     self.put(key.clone(), Datum::Absent);
                 }
@@ -125,22 +130,22 @@ impl UndoableMap<'_> {
     }
 }
 
-struct Search<'a> {
-    tasks: &'a [Task<'a>],
+struct MapSearch<'a> {
+    tasks: &'a [MapTask<'a>],
     map: UndoableMap<'a>,
     /// The remaining tasks, ordered by call, by return, and by the end of their dequeue interval.
-    remaining: [BTreeSet<(i64, usize)>; 3],
+    remaining_tasks: [BTreeSet<(i64, usize)>; 3],
     linearized_hash: u128,
 }
 
-impl Search<'_> {
+impl MapSearch<'_> {
     /// Toggles a task between remaining and linearized.
-    fn toggle(&mut self, i: usize) {
+    fn toggle_linearized(&mut self, i: usize) {
         let task = &self.tasks[i];
-        self.linearized_hash ^= mix(mix(0x000b_1750, i as u64), 1);
-        for (left, at) in self.remaining.iter_mut().zip([
+        self.linearized_hash ^= mix_hash(mix_hash(0x000b_1750, i as u64), 1);
+        for (left, at) in self.remaining_tasks.iter_mut().zip([
             task.view.op.call,
-            task.view.end(),
+            task.view.latest_effect_position(),
             task.dequeue_interval.1,
         ]) {
             if at != i64::MAX && !left.remove(&(at, i)) {
@@ -152,19 +157,20 @@ impl Search<'_> {
     /// Returns the tasks that can be linearized before position `ret`, the most promising last.
     fn candidates(&mut self, ret: i64) -> Vec<usize> {
         let tasks = self.tasks;
-        let first_dequeue_end = self.remaining[2].first().map_or(i64::MAX, |(at, _)| *at);
-        let mut open: Vec<usize> = self.remaining[0].range(..(ret, 0)).map(|(_, i)| *i).collect();
-        self.map.cost += STEP_COST + 4 * open.len() as u64;
+        let first_dequeue_end = self.remaining_tasks[2].first().map_or(i64::MAX, |(at, _)| *at);
+        let mut open: Vec<usize> =
+            self.remaining_tasks[0].range(..(ret, 0)).map(|(_, i)| *i).collect();
+        self.map.budget_spent += STEP_COST + 4 * open.len() as u64;
         open.retain(|i| tasks[*i].dequeue_interval.0 <= first_dequeue_end);
-        open.sort_by_key(|i| tasks[*i].view.end());
+        open.sort_by_key(|i| tasks[*i].view.latest_effect_position());
         let mut mutating: Vec<usize> = Vec::new();
         for i in open {
             if !tasks[i].is_read_only() {
-                self.map.cost += mutating.len() as u64;
+                self.map.budget_spent += mutating.len() as u64;
                 if mutating.iter().all(|other| tasks[*other].steps != tasks[i].steps) {
                     mutating.push(i);
                 }
-            } else if tasks[i].steps.iter().all(|step| self.map.step(step)) {
+            } else if tasks[i].steps.iter().all(|step| self.map.apply_step(step)) {
                 return vec![i];
             }
         }
@@ -175,32 +181,32 @@ impl Search<'_> {
     /// Returns `None` if a linearization exists, or else the task whose return no order gets past.
     /// Fails if the budget is exhausted.
     fn run(&mut self, budget: u64) -> Result<Option<usize>, ()> {
-        let Some(mut furthest) = self.remaining[1].first().copied() else { return Ok(None) };
+        let Some(mut furthest) = self.remaining_tasks[1].first().copied() else { return Ok(None) };
         let mut tried = VisitedSet::default();
         // Per node: its remaining candidates, the task that led to it, and the undo log's length
         // before that task.
         let mut path = vec![(self.candidates(furthest.0), None, 0)];
         while let Some((candidates, by, before)) = path.last_mut() {
-            if self.map.cost > budget {
+            if self.map.budget_spent > budget {
                 return Err(());
             }
             let Some(i) = candidates.pop() else {
                 self.map.roll_back(*before);
-                by.iter().for_each(|i| self.toggle(*i));
+                by.iter().for_each(|i| self.toggle_linearized(*i));
                 path.pop();
                 continue;
             };
-            let before = self.map.undo.len();
-            if self.tasks[i].steps.iter().all(|step| self.map.step(step)) {
-                self.toggle(i);
-                self.map.cost += 2 * STEP_COST;
-                let Some(next) = self.remaining[1].first().copied() else { return Ok(None) };
-                if tried.add(self.linearized_hash ^ self.map.hash) {
+            let before = self.map.undo_log.len();
+            if self.tasks[i].steps.iter().all(|step| self.map.apply_step(step)) {
+                self.toggle_linearized(i);
+                self.map.budget_spent += 2 * STEP_COST;
+                let Some(next) = self.remaining_tasks[1].first().copied() else { return Ok(None) };
+                if tried.insert(self.linearized_hash ^ self.map.hash) {
                     furthest = furthest.max(next);
                     path.push((self.candidates(next.0), Some(i), before));
                     continue;
                 }
-                self.toggle(i);
+                self.toggle_linearized(i);
             }
             self.map.roll_back(before);
         }
@@ -209,45 +215,56 @@ impl Search<'_> {
 }
 
 /// Drops indeterminate writes that no read observed, if that cannot change the verdict.
-fn drop_unseen(tasks: &mut Vec<Task<'_>>) {
+fn drop_unobserved_writes(tasks: &mut Vec<MapTask<'_>>) {
     let mut seen = BTreeSet::new();
     for step in tasks.iter().flat_map(|task| &task.steps) {
         match step {
-            Step::Is(key, value) => seen.extend([(key, value)]),
-            Step::Range(.., found) => seen.extend(found.iter().map(|(key, value)| (key, value))),
-            Step::Put(..) => {}
+            MapStep::ExpectEqual(key, value) => seen.extend([(key, value)]),
+            MapStep::ExpectRange(.., found) => {
+                seen.extend(found.iter().map(|(key, value)| (key, value)))
+            }
+            MapStep::Put(..) => {}
             _ => return,
         }
     }
-    let unobserved = |step: &Step| match step {
-        Step::Put(key, value) => *value != Datum::Absent && !seen.contains(&(key, value)),
+    let unobserved = |step: &MapStep| match step {
+        MapStep::Put(key, value) => *value != Datum::Absent && !seen.contains(&(key, value)),
         _ => true,
     };
-    let keep = |task: &Task<'_>| task.view.end() != i64::MAX || !task.steps.iter().all(unobserved);
+    let keep = |task: &MapTask<'_>| {
+        task.view.latest_effect_position() != i64::MAX || !task.steps.iter().all(unobserved)
+    };
     let mut keep = tasks.iter().map(keep).collect::<Vec<bool>>().into_iter();
     tasks.retain(|_| keep.next().unwrap_or(true));
 }
 
 /// Searches for a linearization of `tasks`. The map starts with `entries`, and other keys hold
 /// `init`.
-pub(crate) fn check(
-    mut tasks: Vec<Task<'_>>,
+pub(crate) fn check_linearizable(
+    mut tasks: Vec<MapTask<'_>>,
     (entries, init): (&BTreeMap<Datum, Datum>, &Datum),
     budget: &mut u64,
-    outcome: &mut Outcome,
+    outcome: &mut ModelCheckOutcome,
 ) {
-    drop_unseen(&mut tasks);
-    let mut map =
-        UndoableMap { entries: BTreeMap::new(), init, hash: 0, undo: Vec::new(), cost: 0 };
+    drop_unobserved_writes(&mut tasks);
+    let mut map = UndoableMap {
+        entries: BTreeMap::new(),
+        default_value: init,
+        hash: 0,
+        undo_log: Vec::new(),
+        budget_spent: 0,
+    };
     entries.iter().for_each(|(key, value)| map.put(key.clone(), value.clone()));
-    map.undo.clear();
+    map.undo_log.clear();
     let mut search =
-        Search { tasks: &tasks, map, remaining: Default::default(), linearized_hash: 0 };
-    (0..tasks.len()).for_each(|i| search.toggle(i));
+        MapSearch { tasks: &tasks, map, remaining_tasks: Default::default(), linearized_hash: 0 };
+    (0..tasks.len()).for_each(|i| search.toggle_linearized(i));
     match search.run(*budget) {
         Ok(None) => {}
-        Ok(Some(i)) => outcome.add(tasks[i].view.finding("", NO_ORDER.to_string())),
+        Ok(Some(i)) => {
+            outcome.add_finding(tasks[i].view.make_finding("", NO_LINEARIZATION_TEXT.to_string()))
+        }
         Err(()) => outcome.budget_exhausted = true,
     }
-    *budget = budget.saturating_sub(search.map.cost);
+    *budget = budget.saturating_sub(search.map.budget_spent);
 }

@@ -6,7 +6,7 @@
 use crate::kafka::{Action, Anomaly, KafkaOp};
 
 /// The total width of the bars, in columns.
-const WIDTH: usize = 88;
+const TOTAL_BAR_COLUMNS: usize = 88;
 
 /// An operation in a diagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Bar {
 
 /// Escapes terminal control characters in untrusted text and truncates it to one line of
 /// `max_chars` characters.
-pub fn tame(text: &str, max_chars: usize) -> String {
+pub fn escape_and_truncate(text: &str, max_chars: usize) -> String {
     let mut escaped = Vec::new();
     for c in text.chars().take(max_chars.saturating_add(1)) {
         match c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
@@ -43,13 +43,13 @@ pub fn tame(text: &str, max_chars: usize) -> String {
 }
 
 /// Renders the bars as the lines of a diagram.
-pub fn picture(bars: &[Bar]) -> Vec<String> {
+pub fn render_diagram(bars: &[Bar]) -> Vec<String> {
     // At one position calls come first.
     let ends = |bar: &Bar| [Some((bar.call, false)), bar.end.map(|end| (end, true))];
     let mut events: Vec<(i64, bool)> = bars.iter().flat_map(ends).flatten().collect();
     events.sort_unstable();
     events.dedup();
-    let step = (WIDTH / events.len().max(1)).clamp(2, 14);
+    let step = (TOTAL_BAR_COLUMNS / events.len().max(1)).clamp(2, 14);
     let column = |event| step * events.partition_point(|other| *other < event);
     let mut bars: Vec<&Bar> = bars.iter().collect();
     bars.sort_by_key(|bar| (bar.process.len(), &bar.process, bar.call));
@@ -69,16 +69,25 @@ pub fn picture(bars: &[Bar]) -> Vec<String> {
         text.push_str(&" ".repeat(from - text.chars().count()));
         text.push_str(&render_bar(bar, to.saturating_sub(from + 1)));
     }
-    let widest = lanes.iter().map(|lane| tame(lane.0, 16).chars().count()).max().unwrap_or(0);
+    let widest =
+        lanes.iter().map(|lane| escape_and_truncate(lane.0, 16).chars().count()).max().unwrap_or(0);
     let line = |(process, failing, text): (&str, bool, String)| {
-        format!("{} {:>widest$}  {text}", if failing { '!' } else { ' ' }, tame(process, 16))
+        format!(
+            "{} {:>widest$}  {text}",
+            if failing { '!' } else { ' ' },
+            escape_and_truncate(process, 16)
+        )
     };
     lanes.into_iter().map(line).collect()
 }
 
 /// Renders a bar with inner width `width`, showing its label if that fits, or else its id.
 fn render_bar(bar: &Bar, width: usize) -> String {
-    let names = [tame(&bar.label, WIDTH), format!("op {}", tame(&bar.id, 16)), tame(&bar.id, 16)];
+    let names = [
+        escape_and_truncate(&bar.label, TOTAL_BAR_COLUMNS),
+        format!("op {}", escape_and_truncate(&bar.id, 16)),
+        escape_and_truncate(&bar.id, 16),
+    ];
     let name = names.into_iter().find(|name| name.chars().count() <= width).unwrap_or_default();
     let name = if name.chars().count() + 4 <= width { format!(" {name} ") } else { name };
     let inside = if bar.failing { format!("{name:=^width$}") } else { format!("{name:-^width$}") };
@@ -87,7 +96,7 @@ fn render_bar(bar: &Bar, width: usize) -> String {
 
 /// Returns bars for the operation that shows a Kafka anomaly and for the last operations invoked
 /// before it returned.
-pub fn round(ops: &[KafkaOp], anomaly: &Anomaly) -> Vec<Bar> {
+pub fn anomaly_bars(ops: &[KafkaOp], anomaly: &Anomaly) -> Vec<Bar> {
     let Some(failing) = ops.iter().find(|op| op.id == anomaly.op) else { return Vec::new() };
     let before =
         |op: &&KafkaOp| op.call <= failing.ret.unwrap_or(failing.call) && op.id != failing.id;

@@ -1,23 +1,23 @@
-//! Which operations definitely precede which: the transitive closure of real time and `:after`. An `:after`
+//! Which operations definitely precede which: the transitive closure of real time and `:after_index`. An `:after_index`
 //! is ignored unless it names exactly one operation on the same object that completed `ok` before this one
 //! completed. Ignoring an edge can hide a violation, but never causes one.
 
 use std::collections::BTreeMap;
 
-use super::view::{Case, View};
+use super::view::{OpView, ResolvedHistory};
 use crate::history::Status;
 use crate::plan::ProgramOrder;
 
 /// The position among `views` of each operation's predecessor.
-fn predecessors(case: &Case<'_>, views: &[View<'_>]) -> Vec<Option<usize>> {
+fn predecessor_indices(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<Option<usize>> {
     let mut by_index: BTreeMap<i64, Option<usize>> = BTreeMap::new();
     for (i, view) in views.iter().enumerate() {
         if let Some(index) = view.op.index {
             by_index.entry(index).and_modify(|ambiguous| *ambiguous = None).or_insert(Some(i));
         }
     }
-    let predecessor = |view: &View<'_>| {
-        let i = (*by_index.get(&view.op.after?)?)?;
+    let predecessor = |view: &OpView<'_>| {
+        let i = (*by_index.get(&view.op.after_index?)?)?;
         let earlier = views[i].op;
         let compared = case.options.failed_cas_compared && earlier.f == "cas";
         let happened = earlier.status == Status::Ok || compared && earlier.status == Status::Fail;
@@ -26,63 +26,69 @@ fn predecessors(case: &Case<'_>, views: &[View<'_>]) -> Vec<Option<usize>> {
     views.iter().map(predecessor).collect()
 }
 
-/// The `:after` edges among the operations on one object, for the linearizability search.
-pub(crate) fn program_order(case: &Case<'_>, views: &[View<'_>]) -> ProgramOrder {
-    if views.iter().all(|view| view.op.after.is_none()) {
+/// The `:after_index` edges among the operations on one object, for the linearizability search.
+pub(crate) fn program_order(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> ProgramOrder {
+    if views.iter().all(|view| view.op.after_index.is_none()) {
         return ProgramOrder::new();
     }
-    let edges = views.iter().zip(predecessors(case, views));
+    let edges = views.iter().zip(predecessor_indices(case, views));
     edges.filter_map(|(view, earlier)| Some((view.op.call, views[earlier?].op.call))).collect()
 }
 
 /// Answers in constant time whether one operation definitely precedes another. Operations are named by
 /// their position among the views of one object.
-pub(crate) struct Precedence {
-    /// The latest invocation among an operation and its `:after` ancestors.
-    pub start: Vec<i64>,
+pub(crate) struct PrecedenceIndex {
+    /// The latest invocation among an operation and its `:after_index` ancestors.
+    pub effective_start: Vec<i64>,
     /// The completion of an `ok` operation, else `i64::MAX`.
-    pub end: Vec<i64>,
-    /// The preorder number of an operation in the `:after` forest.
+    pub completed_at: Vec<i64>,
+    /// The preorder number of an operation in the `:after_index` forest.
     pub preorder: Vec<usize>,
     /// The size of its subtree.
-    size: Vec<usize>,
+    subtree_size: Vec<usize>,
 }
 
-impl Precedence {
-    pub(crate) fn of(case: &Case<'_>, views: &[View<'_>]) -> Precedence {
-        let parents = predecessors(case, views);
+impl PrecedenceIndex {
+    pub(crate) fn of(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> PrecedenceIndex {
+        let parents = predecessor_indices(case, views);
         // A predecessor completes earlier, so this order has parents before their children.
         let mut sorted: Vec<usize> = (0..views.len()).collect();
         sorted.sort_by_key(|i| views[*i].op.ret.unwrap_or(i64::MAX));
-        let mut size = vec![1; views.len()];
+        let mut subtree_size = vec![1; views.len()];
         for &i in sorted.iter().rev() {
             if let Some(parent) = parents[i] {
-                size[parent] += size[i];
+                subtree_size[parent] += subtree_size[i];
             }
         }
-        let mut start: Vec<i64> = views.iter().map(|view| view.op.call).collect();
+        let mut effective_start: Vec<i64> = views.iter().map(|view| view.op.call).collect();
         let mut preorder = vec![0; views.len()];
         // The next free number in each subtree; the last entry is for the roots.
         let mut free = vec![0; views.len() + 1];
         for &i in &sorted {
             let above = parents[i].unwrap_or(views.len());
             preorder[i] = free[above];
-            free[above] += size[i];
+            free[above] += subtree_size[i];
             free[i] = preorder[i] + 1;
-            start[i] = start[i].max(parents[i].map_or(i64::MIN, |parent| start[parent]));
+            effective_start[i] = effective_start[i]
+                .max(parents[i].map_or(i64::MIN, |parent| effective_start[parent]));
         }
-        Precedence { start, end: views.iter().map(View::end).collect(), preorder, size }
+        PrecedenceIndex {
+            effective_start,
+            completed_at: views.iter().map(OpView::latest_effect_position).collect(),
+            preorder,
+            subtree_size,
+        }
     }
 
-    /// Whether a chain of `:after` edges leads from `later` back to `earlier`.
+    /// Whether a chain of `:after_index` edges leads from `later` back to `earlier`.
     pub(crate) fn is_ancestor(&self, earlier: usize, later: usize) -> bool {
         let first = self.preorder[earlier];
-        (first + 1..first + self.size[earlier]).contains(&self.preorder[later])
+        (first + 1..first + self.subtree_size[earlier]).contains(&self.preorder[later])
     }
 
     /// Whether `earlier` completed `ok` and took effect before `later`.
     pub(crate) fn precedes(&self, earlier: usize, later: usize) -> bool {
-        let end = self.end[earlier];
-        end < self.start[later] || end != i64::MAX && self.is_ancestor(earlier, later)
+        let end = self.completed_at[earlier];
+        end < self.effective_start[later] || end != i64::MAX && self.is_ancestor(earlier, later)
     }
 }

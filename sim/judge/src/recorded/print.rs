@@ -2,55 +2,56 @@
 //! kind of collection it was, so sets and maps are printed as vectors, except for the result of a kafka
 //! poll, which Jepsen expects to be a map.
 
-use super::edn::{self, pair};
+use super::edn::{self, as_pair};
 use super::json;
 use crate::datum::Datum;
 
 /// A value on one line.
-pub(crate) fn value(datum: &Datum) -> String {
+pub(crate) fn format_value(datum: &Datum) -> String {
     match datum {
         Datum::Absent => "nil".to_string(),
         Datum::Bool(_) | Datum::Int(_) => datum.to_string(),
-        Datum::Text(text) => string(text),
+        Datum::Text(text) => quote_string(text),
         Datum::List(items) => match items.as_slice() {
             [Datum::Other(f), Datum::List(polled)] if f == ":poll" && is_map(polled) => {
-                let entries = polled.iter().filter_map(pair);
-                let entries = entries.map(|(key, records)| value(key) + " " + &value(records));
+                let entries = polled.iter().filter_map(as_pair);
+                let entries =
+                    entries.map(|(key, records)| format_value(key) + " " + &format_value(records));
                 format!("[:poll {{{}}}]", entries.collect::<Vec<_>>().join(", "))
             }
-            _ => format!("[{}]", items.iter().map(value).collect::<Vec<_>>().join(" ")),
+            _ => format!("[{}]", items.iter().map(format_value).collect::<Vec<_>>().join(" ")),
         },
         Datum::Other(text) if is_atom(text) => text.clone(),
         // `Datum::of` keeps a JSON object as text.
-        Datum::Other(text) => match json::parse(text) {
-            Ok(map @ Datum::List(_)) => value(&map),
-            _ => string(text),
+        Datum::Other(text) => match json::parse_json_value(text) {
+            Ok(map @ Datum::List(_)) => format_value(&map),
+            _ => quote_string(text),
         },
     }
 }
 
 /// A name as a keyword, or as a string if it is not a valid keyword.
-pub(crate) fn keyword(name: &str) -> String {
+pub(crate) fn format_keyword(name: &str) -> String {
     let valid = |c: char| c.is_ascii_alphanumeric() || "-_?!".contains(c);
     if name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(valid) {
         format!(":{name}")
     } else {
-        string(name)
+        quote_string(name)
     }
 }
 
 /// A process as an integer if it is one, or else as a string.
-pub(crate) fn process(name: &str) -> String {
+pub(crate) fn format_process(name: &str) -> String {
     if name.parse::<i64>().is_ok_and(|n| n.to_string() == name) {
         name.to_string()
     } else {
-        string(name)
+        quote_string(name)
     }
 }
 
 /// Whether the items are pairs with strictly ascending keys, as a parsed map is.
 fn is_map(items: &[Datum]) -> bool {
-    let keys: Option<Vec<&Datum>> = items.iter().map(|item| Some(pair(item)?.0)).collect();
+    let keys: Option<Vec<&Datum>> = items.iter().map(|item| Some(as_pair(item)?.0)).collect();
     keys.is_some_and(|keys| keys.is_sorted_by(|a, b| a < b))
 }
 
@@ -60,7 +61,7 @@ fn is_atom(text: &str) -> bool {
     text != "\\" && !text.contains(char::is_control) && edn::value(text).is_ok_and(same)
 }
 
-fn string(text: &str) -> String {
+fn quote_string(text: &str) -> String {
     let mut quoted = String::from('"');
     for c in text.chars() {
         match c {

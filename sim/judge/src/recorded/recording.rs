@@ -12,21 +12,21 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::dialect::{Dialect, parse_log_event};
-use super::edn::{Parser, brief, items};
-use super::entry::{Entry, Fields, Kind, name_micro_operations};
-use super::json::Splitter;
-use super::picture::tame;
+use super::edn::{EdnParser, abbreviated_edn, collection_items};
+use super::entry::{EventFields, JepsenEvent, JepsenEventType, keywordize_micro_ops};
+use super::json::JsonEventSplitter;
+use super::picture::escape_and_truncate;
 use crate::datum::Datum;
 use crate::history::Status;
 
 /// The maximum number of events in a history.
 const MAX_EVENTS: usize = 4_000_000;
 /// The maximum size of a history's text.
-const MAX_BYTES: u64 = 1 << 30;
+const MAX_HISTORY_BYTES: u64 = 1 << 30;
 
 /// An operation, independent of any model.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct RecordedOp {
     /// The `:index` of its invocation, or else the invocation's line number.
     pub id: Value,
     pub process: String,
@@ -44,23 +44,23 @@ pub(crate) struct Call {
     /// The `:index` of its invocation.
     pub index: Option<i64>,
     /// The `:index` of the operation that precedes it in program order.
-    pub after: Option<i64>,
+    pub after_index: Option<i64>,
 }
 
 /// The operations of a history read so far.
 pub struct Recording {
     pub(crate) dialect: Dialect,
-    parser: Parser,
-    splitter: Splitter,
+    edn_parser: EdnParser,
+    json_splitter: JsonEventSplitter,
     /// The operations, in invocation order.
-    pub(crate) calls: Vec<Call>,
+    pub(crate) ops: Vec<RecordedOp>,
     /// The operation index and line number of each event.
     pub(crate) events: Vec<(usize, u64)>,
     /// The initial values of individual keys.
-    pub(crate) inits: BTreeMap<Datum, Datum>,
-    open: BTreeMap<Option<String>, usize>,
-    lines: u64,
-    bytes: u64,
+    pub(crate) initial_values: BTreeMap<Datum, Datum>,
+    open_op_by_process: BTreeMap<Option<String>, usize>,
+    lines_read: u64,
+    bytes_read: u64,
     /// The number of events at the last call to `watch`.
     pub(crate) events_at_last_watch: usize,
 }
@@ -71,14 +71,14 @@ impl Recording {
     pub fn new(dialect: Dialect) -> Recording {
         Recording {
             dialect,
-            parser: Parser::default(),
-            splitter: Splitter::default(),
-            calls: Vec::new(),
+            edn_parser: EdnParser::default(),
+            json_splitter: JsonEventSplitter::default(),
+            ops: Vec::new(),
             events: Vec::new(),
-            inits: BTreeMap::new(),
-            open: BTreeMap::new(),
-            lines: 0,
-            bytes: 0,
+            initial_values: BTreeMap::new(),
+            open_op_by_process: BTreeMap::new(),
+            lines_read: 0,
+            bytes_read: 0,
             events_at_last_watch: 0,
         }
     }
@@ -89,16 +89,27 @@ impl Recording {
     /// Returns a one-sentence message if the line is invalid. The earlier lines can still be
     /// checked.
     pub fn line(&mut self, line: &str) -> Result<(), String> {
-        self.lines += 1;
-        self.bytes += line.len() as u64;
-        if self.bytes > MAX_BYTES {
-            return Err(format!("the history exceeds the limit of {} GB of text", MAX_BYTES >> 30));
+        self.lines_read += 1;
+        self.bytes_read += line.len() as u64;
+        if self.bytes_read > MAX_HISTORY_BYTES {
+            return Err(format!(
+                "the history exceeds the limit of {} GB of text",
+                MAX_HISTORY_BYTES >> 30
+            ));
         }
         if self.dialect == Dialect::Json {
-            return self.splitter.line(line)?.into_iter().try_for_each(|map| self.map(map));
+            return self
+                .json_splitter
+                .feed_line(line)?
+                .into_iter()
+                .try_for_each(|map| self.record_event_map(map));
         }
         if self.dialect != Dialect::Log {
-            return self.parser.line(line)?.into_iter().try_for_each(|map| self.map(map));
+            return self
+                .edn_parser
+                .feed_line(line)?
+                .into_iter()
+                .try_for_each(|map| self.record_event_map(map));
         }
         let Some(log_event) =
             parse_log_event(line).filter(|log_event| log_event.process != ":nemesis")
@@ -106,29 +117,29 @@ impl Recording {
             return Ok(());
         };
         let value = match log_event.kind {
-            "invoke" | "ok" => self.parser.first(log_event.rest)?.0,
+            "invoke" | "ok" => self.edn_parser.parse_first_form(log_event.value_text)?.0,
             _ => Datum::Absent,
         };
         let process = Some(log_event.process.to_string());
-        self.event(Entry {
+        self.record_event(JepsenEvent {
             process,
             value,
-            ..Entry::new(Kind::named(log_event.kind)?, log_event.f)
+            ..JepsenEvent::new(JepsenEventType::from_name(log_event.kind)?, log_event.f)
         })
     }
 
-    /// Appends an event, as `line` would for its `Entry::edn`. It counts as one line.
+    /// Appends an event, as `line` would for its `JepsenEvent::to_edn`. It counts as one line.
     ///
     /// # Errors
     /// Returns a one-sentence message if an invocation lacks its value, or a completion matches no
     /// open invocation. The earlier events can still be checked.
-    pub fn push(&mut self, mut entry: Entry) -> Result<(), String> {
-        self.lines += 1;
+    pub fn push_event(&mut self, mut entry: JepsenEvent) -> Result<(), String> {
+        self.lines_read += 1;
         if entry.process.as_deref() == Some("nemesis") {
             return Ok(());
         }
-        name_micro_operations(&entry.f, &mut entry.value);
-        self.event(entry)
+        keywordize_micro_ops(&entry.f, &mut entry.value);
+        self.record_event(entry)
     }
 
     /// The number of events.
@@ -137,20 +148,27 @@ impl Recording {
     }
 
     /// Whether the input so far is complete, with no unfinished form.
+    pub fn is_complete(&self) -> bool {
+        self.dialect == Dialect::Log
+            || self.edn_parser.is_complete() && self.json_splitter.is_complete()
+    }
+
+    /// The released name of [`Self::is_complete`].
+    #[doc(hidden)]
     pub fn whole(&self) -> bool {
-        self.dialect == Dialect::Log || self.parser.is_complete() && self.splitter.is_complete()
+        self.is_complete()
     }
 
     /// Whether the operations are enclosed in a list that has been closed.
     pub fn closed(&self) -> bool {
-        self.parser.closed || self.splitter.closed
+        self.edn_parser.outer_list_closed || self.json_splitter.outer_array_closed
     }
 
-    fn map(&mut self, map: Datum) -> Result<(), String> {
-        Fields::of(map).entry()?.map_or(Ok(()), |entry| self.event(entry))
+    fn record_event_map(&mut self, map: Datum) -> Result<(), String> {
+        EventFields::of(map).into_event()?.map_or(Ok(()), |entry| self.record_event(entry))
     }
 
-    fn event(&mut self, event: Entry) -> Result<(), String> {
+    fn record_event(&mut self, event: JepsenEvent) -> Result<(), String> {
         // A log has no field names that could be misspelt.
         if self.dialect != Dialect::Log {
             event.check_input()?;
@@ -161,40 +179,46 @@ impl Recording {
         let at = self.events.len() as i64 + 1;
         let process = event.process.as_deref().unwrap_or("-").to_string();
         let status = match event.kind {
-            Kind::Invoke => return self.invoke(event, process, at),
-            Kind::Ok => Status::Ok,
-            Kind::Fail => Status::Fail,
-            Kind::Info => Status::Unknown,
+            JepsenEventType::Invoke => return self.record_invocation(event, process, at),
+            JepsenEventType::Ok => Status::Ok,
+            JepsenEventType::Fail => Status::Fail,
+            JepsenEventType::Info => Status::Unknown,
         };
-        let open = self.open.get(&event.process).filter(|n| self.calls[**n].f == event.f);
+        let open =
+            self.open_op_by_process.get(&event.process).filter(|n| self.ops[**n].f == event.f);
         let Some(&n) = open else {
-            let process = tame(&process, 24);
-            let f = tame(&event.f, 24);
+            let process = escape_and_truncate(&process, 24);
+            let f = escape_and_truncate(&event.f, 24);
             return match status {
                 Status::Unknown => Ok(()),
                 _ => Err(format!("process {process} completes a `{f}` that it has not invoked")),
             };
         };
-        self.open.remove(&event.process);
-        let call = &mut self.calls[n];
+        self.open_op_by_process.remove(&event.process);
+        let call = &mut self.ops[n];
         (call.ret, call.status) = (Some(at), status);
         call.is_final |= event.is_final;
         if status == Status::Ok {
             call.output = event.value;
         }
-        self.events.push((n, self.lines));
+        self.events.push((n, self.lines_read));
         Ok(())
     }
 
-    fn invoke(&mut self, event: Entry, process: String, at: i64) -> Result<(), String> {
+    fn record_invocation(
+        &mut self,
+        event: JepsenEvent,
+        process: String,
+        at: i64,
+    ) -> Result<(), String> {
         let nameless = event.process.is_none();
-        if nameless && self.open.contains_key(&None) {
+        if nameless && self.open_op_by_process.contains_key(&None) {
             return Err("operations overlap but have no `:process` to distinguish them".to_string());
         }
-        self.open.insert(event.process, self.calls.len());
-        self.events.push((self.calls.len(), self.lines));
-        self.calls.push(Call {
-            id: event.index.map_or(Value::from(self.lines), Value::from),
+        self.open_op_by_process.insert(event.process, self.ops.len());
+        self.events.push((self.ops.len(), self.lines_read));
+        self.ops.push(RecordedOp {
+            id: event.index.map_or(Value::from(self.lines_read), Value::from),
             process,
             f: event.f,
             key: event.key,
@@ -205,21 +229,30 @@ impl Recording {
             status: Status::Unknown,
             is_final: event.is_final,
             index: event.index,
-            after: event.after,
+            after_index: event.after_index,
         });
         Ok(())
     }
 }
 
-impl Call {
+impl RecordedOp {
     /// The operation's id, escaped for use in messages.
-    pub(crate) fn name(&self) -> String {
-        tame(&self.id.as_str().map_or_else(|| self.id.to_string(), str::to_string), 24)
+    pub(crate) fn display_id(&self) -> String {
+        escape_and_truncate(
+            &self.id.as_str().map_or_else(|| self.id.to_string(), str::to_string),
+            24,
+        )
     }
 
     /// Formats the error for an operation that is invalid in the model.
     pub(crate) fn invalid_op_error(&self, why: &str) -> String {
-        let value = if items(&self.output).is_empty() { &self.input } else { &self.output };
-        format!("op {}, `{} {}`: {why}", self.name(), tame(&self.f, 24), brief(value))
+        let value =
+            if collection_items(&self.output).is_empty() { &self.input } else { &self.output };
+        format!(
+            "op {}, `{} {}`: {why}",
+            self.display_id(),
+            escape_and_truncate(&self.f, 24),
+            abbreviated_edn(value)
+        )
     }
 }

@@ -10,23 +10,23 @@
 
 use serde_json::Value;
 
-use super::counts::{self, Counts};
-use super::edn::brief;
+use super::counts::{self, CheckedOpCounts};
+use super::edn::abbreviated_edn;
 use super::options::{Model, Options};
-use super::picture::{Bar, tame};
-use super::recording::{Call, Recording};
-use super::view::{Case, Finding, View};
+use super::picture::{Bar, escape_and_truncate};
+use super::recording::{RecordedOp, Recording};
+use super::view::{Finding, OpView, ResolvedHistory};
 use super::{infer, models};
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::judgement::Ruling;
 
 /// The note on a history that offers nothing to check.
-const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was checked";
-/// The maximum number of operations shown that precede the failing one. `MAX_CONCURRENT` limits
+const NOTHING_SUCCEEDED_NOTE: &str = "no operation succeeded, so nothing was checked";
+/// The maximum number of operations shown that precede the failing one. `MAX_CONCURRENT_SHOWN` limits
 /// those that overlap it.
-const MAX_PRECEDING: usize = 4;
-const MAX_CONCURRENT: usize = 12;
+const MAX_PRECEDING_SHOWN: usize = 4;
+const MAX_CONCURRENT_SHOWN: usize = 12;
 
 /// The result of checking a history.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct Report {
     pub model: Model,
     /// `Linearizable` if no violation was found, at any consistency level.
     pub ruling: Ruling,
-    /// `linearizable`, `valid` (passed a weaker check), `violated` or `unknown`.
+    /// `linearizable`, `valid` (passed a weaker check), `violated` or `is_inconclusive`.
     pub verdict: &'static str,
     /// What was checked, and what was not.
     pub notes: Vec<String>,
@@ -45,7 +45,7 @@ pub struct Report {
     /// The location and cause of the violation, if any.
     pub violation: Option<Violation>,
     /// How many writes and reads were checked.
-    pub counts: Counts,
+    pub counts: CheckedOpCounts,
 }
 
 impl Report {
@@ -54,11 +54,11 @@ impl Report {
         Report {
             model,
             ruling: Ruling::Unknown,
-            verdict: Ruling::Unknown.word(),
-            notes: vec![format!("{}: {NOTHING_SUCCEEDED}", model.word())],
+            verdict: Ruling::Unknown.as_str(),
+            notes: vec![format!("{}: {NOTHING_SUCCEEDED_NOTE}", model.as_str())],
             events,
             violation: None,
-            counts: Counts::default(),
+            counts: CheckedOpCounts::default(),
         }
     }
 }
@@ -91,13 +91,19 @@ impl Recording {
     /// # Errors
     /// Returns a one-sentence message if an operation or option is invalid for the model.
     pub fn judge(&self, options: &Options) -> Result<Report, String> {
-        self.case(options)?.report(true)
+        self.resolve_history(options)?.build_report(true)
     }
 
     /// Whether the history has grown enough to call `watch` again. This bounds the total cost at
     /// any input rate.
-    pub fn due(&self) -> bool {
+    pub fn is_watch_due(&self) -> bool {
         2 * self.events() > 3 * self.events_at_last_watch
+    }
+
+    /// The released name of [`Self::is_watch_due`].
+    #[doc(hidden)]
+    pub fn due(&self) -> bool {
+        self.is_watch_due()
     }
 
     /// Returns a report if the history has a violation that no later event can undo.
@@ -110,11 +116,13 @@ impl Recording {
             return Ok(None);
         }
         // Reads alone may be those of a register, a set, a counter or a log.
-        let plain = |call: &Call| call.f == "read" && infer::steps(&call.input).next().is_none();
-        if options.model.is_none() && self.calls.iter().all(plain) {
+        let plain = |call: &RecordedOp| {
+            call.f == "read" && infer::txn_micro_ops(&call.input).next().is_none()
+        };
+        if options.model.is_none() && self.ops.iter().all(plain) {
             return Ok(None);
         }
-        match self.case(options).and_then(|case| case.report(false)) {
+        match self.resolve_history(options).and_then(|case| case.build_report(false)) {
             Ok(report) => Ok(report.violation.is_some().then_some(report)),
             // Later operations may still imply a different model.
             Err(_) if options.model.is_none() && self.events() < 1_000 => Ok(None),
@@ -122,44 +130,56 @@ impl Recording {
         }
     }
 
-    fn case<'a>(&'a self, options: &'a Options) -> Result<Case<'a>, String> {
-        let tupled = self.dialect != super::Dialect::Jsonl && infer::tupled(&self.calls);
-        let model = options
-            .model
-            .map_or_else(|| infer::model(&self.calls, tupled, options.init.is_some()), Ok)?;
-        let ranges = self.calls.iter().any(|call| matches!(call.f.as_str(), "range" | "scan"));
-        let empty = model == Model::Kv && !ranges && infer::begins_empty(&self.calls, tupled);
+    fn resolve_history<'a>(&'a self, options: &'a Options) -> Result<ResolvedHistory<'a>, String> {
+        let has_key_value_tuples =
+            self.dialect != super::Dialect::Jsonl && infer::has_key_value_tuples(&self.ops);
+        let model = options.model.map_or_else(
+            || infer::infer_model(&self.ops, has_key_value_tuples, options.init.is_some()),
+            Ok,
+        )?;
+        let has_range_reads =
+            self.ops.iter().any(|call| matches!(call.f.as_str(), "range" | "scan"));
+        let empty = model == Model::Kv
+            && !has_range_reads
+            && infer::keys_start_empty(&self.ops, has_key_value_tuples);
         let default_init = if empty { Datum::Text(String::new()) } else { Datum::Absent };
-        let init = options.init.clone().unwrap_or(default_init);
-        Ok(Case { recording: self, options, model, tupled, ranges, init })
+        let default_value = options.init.clone().unwrap_or(default_init);
+        Ok(ResolvedHistory {
+            recording: self,
+            options,
+            model,
+            has_key_value_tuples,
+            has_range_reads,
+            default_value,
+        })
     }
 }
 
-impl Case<'_> {
-    fn report(&self, ended: bool) -> Result<Report, String> {
+impl ResolvedHistory<'_> {
+    fn build_report(&self, ended: bool) -> Result<Report, String> {
         let events = self.recording.events();
         let (linearizable, note) = models::describe_check(self)?;
-        let mut outcome = models::check(self, events as i64)?;
-        if !self.recording.calls.iter().any(|call| self.succeeded(call)) {
+        let mut outcome = models::check_prefix(self, events as i64)?;
+        if !self.recording.ops.iter().any(|call| self.has_checkable_result(call)) {
             return Ok(Report::nothing_succeeded(self.model, events));
         }
         outcome.findings.retain(|finding| ended || finding.is_permanent);
-        let mut notes = vec![format!("{}: {note}", self.model.word())];
-        notes.extend(outcome.remarks.iter().map(|(what, count)| format!("{what}: {count}")));
-        let counts = counts::count(self, &outcome)?;
-        let violation = self.violation(outcome.findings)?;
-        let ruling = match (&violation, outcome.unknown || outcome.budget_exhausted) {
+        let mut notes = vec![format!("{}: {note}", self.model.as_str())];
+        notes.extend(outcome.remark_counts.iter().map(|(what, count)| format!("{what}: {count}")));
+        let counts = counts::count_ops(self, &outcome)?;
+        let violation = self.first_violation(outcome.findings)?;
+        let ruling = match (&violation, outcome.is_inconclusive || outcome.budget_exhausted) {
             (Some(_), _) => Ruling::Violated,
             (None, true) => Ruling::Unknown,
             (None, false) => Ruling::Linearizable,
         };
         let verdict =
-            if ruling == Ruling::Linearizable && !linearizable { "valid" } else { ruling.word() };
+            if ruling == Ruling::Linearizable && !linearizable { "valid" } else { ruling.as_str() };
         Ok(Report { model: self.model, ruling, verdict, notes, events, violation, counts })
     }
 
     /// Whether an operation returned a result that the model can check.
-    fn succeeded(&self, call: &Call) -> bool {
+    fn has_checkable_result(&self, call: &RecordedOp) -> bool {
         match call.f.as_str() {
             "assign" | "subscribe" | "crash" | "debug-topic-partitions" => false,
             "cas" if self.options.failed_cas_compared => call.status != Status::Unknown,
@@ -172,11 +192,11 @@ impl Case<'_> {
         // The prefix up to `good` passes. The prefix up to `bad` has the findings in `found`.
         let mut good = 0;
         let mut bad = self.recording.events() as i64;
-        let suspect = found.iter().map(|finding| finding.at).min().unwrap_or(bad);
+        let suspect = found.iter().map(|finding| finding.first_event).min().unwrap_or(bad);
         let mut suspects = [suspect, suspect - 1].into_iter();
         while good + 1 < bad {
             let probe = suspects.find(|at| good < *at && *at < bad).unwrap_or((good + bad) / 2);
-            let mut outcome = models::check(self, probe)?;
+            let mut outcome = models::check_prefix(self, probe)?;
             outcome.findings.retain(|finding| finding.is_permanent);
             if !outcome.findings.is_empty() {
                 (bad, found) = (probe, outcome.findings);
@@ -189,47 +209,60 @@ impl Case<'_> {
         Ok((bad, found))
     }
 
-    fn violation(&self, mut all: Vec<Finding>) -> Result<Option<Violation>, String> {
-        all.sort_by_key(|finding| (finding.at, finding.name));
+    fn first_violation(&self, mut all: Vec<Finding>) -> Result<Option<Violation>, String> {
+        all.sort_by_key(|finding| (finding.first_event, finding.anomaly_name));
         let lasting: Vec<Finding> =
             all.iter().filter(|finding| finding.is_permanent).cloned().collect();
         let permanent =
             (!lasting.is_empty()).then(|| self.first_failing_prefix(lasting)).transpose()?;
-        let by_end =
-            all.iter().find(|finding| !finding.is_permanent).map(|one| (one.at, vec![one.clone()]));
+        let by_end = all
+            .iter()
+            .find(|finding| !finding.is_permanent)
+            .map(|one| (one.first_event, vec![one.clone()]));
         let first = permanent.into_iter().chain(by_end).min_by_key(|(at, _)| *at);
         let Some((at, mut found)) = first else { return Ok(None) };
         let early = found.len();
         for finding in all {
-            if found.iter().all(|known| known.name != finding.name) {
+            if found.iter().all(|known| known.anomaly_name != finding.anomaly_name) {
                 found.push(finding);
             }
         }
         let mut lines = Vec::new();
-        for (i, finding) in found.iter().enumerate().filter(|(i, f)| *i == 0 || !f.name.is_empty())
+        for (i, finding) in
+            found.iter().enumerate().filter(|(i, f)| *i == 0 || !f.anomaly_name.is_empty())
         {
-            let name = finding.name;
-            let op = self.recording.calls[finding.op].name();
+            let name = finding.anomaly_name;
+            let op = self.recording.ops[finding.op_index].display_id();
             let later = if i < early { "" } else { "later, " };
             let head =
                 if name.is_empty() { String::new() } else { format!("{later}{name} by {op}: ") };
             let leads = std::iter::once(head.as_str()).chain(std::iter::repeat("  "));
             lines.extend(
-                leads.zip(&finding.lines).map(|(lead, line)| tame(&format!("{lead}{line}"), 160)),
+                leads
+                    .zip(&finding.message_lines)
+                    .map(|(lead, line)| escape_and_truncate(&format!("{lead}{line}"), 160)),
             );
         }
-        let objects = self.objects(at)?;
-        let blamed = |view: &&View<'_>| view.n == found[0].op;
+        let objects = self.ops_by_object(at)?;
+        let blamed = |view: &&OpView<'_>| view.op_index == found[0].op_index;
         let object = objects.iter().find_map(|views| Some((views, views.iter().find(blamed)?)));
-        let (around, more) =
-            object.map(|(views, one)| self.around(views, one, &found[0])).unwrap_or_default();
+        let (around, more) = object
+            .map(|(views, one)| self.bars_around_failure(views, one, &found[0]))
+            .unwrap_or_default();
         let (last, line) = self.recording.events[at as usize - 1];
         Ok(Some(Violation {
             prefix_events: at as usize,
             line: (line > 0).then_some(line),
-            op: self.recording.calls[last].id.clone(),
-            anomalies: found.iter().map(|f| f.name).filter(|name| !name.is_empty()).collect(),
-            key: object.and_then(|(_, one)| one.key).filter(|_| !self.ranges).map(brief),
+            op: self.recording.ops[last].id.clone(),
+            anomalies: found
+                .iter()
+                .map(|f| f.anomaly_name)
+                .filter(|name| !name.is_empty())
+                .collect(),
+            key: object
+                .and_then(|(_, one)| one.key)
+                .filter(|_| !self.has_range_reads)
+                .map(abbreviated_edn),
             around,
             more,
             lines,
@@ -238,40 +271,46 @@ impl Case<'_> {
 
     /// Returns bars for the operations that a finding names, or else for those just before and
     /// concurrent with the failing one. Also returns the number of concurrent operations omitted.
-    fn around(
+    fn bars_around_failure(
         &self,
-        views: &[View<'_>],
-        failing: &View<'_>,
+        views: &[OpView<'_>],
+        failing: &OpView<'_>,
         finding: &Finding,
     ) -> (Vec<Bar>, usize) {
         let call = failing.op.call;
         let ret = failing.ret.unwrap_or(i64::MAX);
-        let named = |view: &&View<'_>| finding.others.contains(&view.n);
-        let counts = |view: &&View<'_>| {
+        let named = |view: &&OpView<'_>| finding.related_ops.contains(&view.op_index);
+        let counts = |view: &&OpView<'_>| {
             let compared = self.options.failed_cas_compared && view.f() == "cas";
             view.status != Status::Fail || compared || view.ret > Some(ret)
         };
-        let end = |view: &View<'_>| view.ret.filter(|_| view.status != Status::Unknown);
-        let others = views.iter().filter(|view| view.n != failing.n);
-        let near = others.clone().filter(|view| finding.others.is_empty() && view.op.call < ret);
-        let (mut before, mut concurrent): (Vec<&View<'_>>, Vec<_>) =
+        let end = |view: &OpView<'_>| view.ret.filter(|_| view.status != Status::Unknown);
+        let others = views.iter().filter(|view| view.op_index != failing.op_index);
+        let near =
+            others.clone().filter(|view| finding.related_ops.is_empty() && view.op.call < ret);
+        let (mut before, mut concurrent): (Vec<&OpView<'_>>, Vec<_>) =
             near.filter(counts).partition(|view| end(view).is_some_and(|end| end < call));
         before.sort_by_key(|view| std::cmp::Reverse(view.ret));
-        before.truncate(MAX_PRECEDING);
+        before.truncate(MAX_PRECEDING_SHOWN);
         // The concurrent operations invoked last are the most informative.
-        let more = concurrent.drain(..concurrent.len().saturating_sub(MAX_CONCURRENT)).count();
-        let shown =
-            before.into_iter().chain(concurrent).chain(others.filter(named).take(MAX_CONCURRENT));
-        let bar = |view: &View<'_>| Bar {
-            process: tame(&view.op.process, 16),
-            id: view.op.name(),
-            label: match view.key.filter(|_| self.ranges) {
-                Some(key) => tame(&format!("{}: {}", brief(key), view.label()), 90),
-                None => tame(&view.label(), 90),
+        let more =
+            concurrent.drain(..concurrent.len().saturating_sub(MAX_CONCURRENT_SHOWN)).count();
+        let shown = before
+            .into_iter()
+            .chain(concurrent)
+            .chain(others.filter(named).take(MAX_CONCURRENT_SHOWN));
+        let bar = |view: &OpView<'_>| Bar {
+            process: escape_and_truncate(&view.op.process, 16),
+            id: view.op.display_id(),
+            label: match view.key.filter(|_| self.has_range_reads) {
+                Some(key) => {
+                    escape_and_truncate(&format!("{}: {}", abbreviated_edn(key), view.label()), 90)
+                }
+                None => escape_and_truncate(&view.label(), 90),
             },
             call: view.op.call,
             end: end(view),
-            failing: view.n == failing.n,
+            failing: view.op_index == failing.op_index,
         };
         let mut bars: Vec<Bar> = shown.chain([failing]).map(bar).collect();
         bars.sort_by_key(|bar| bar.call);

@@ -5,22 +5,23 @@
 
 use std::collections::BTreeMap;
 
-use super::edn::{brief, pair};
+use super::edn::{abbreviated_edn, as_pair};
 use super::options::{Consistency, Model, Options};
-use super::picture::tame;
-use super::recording::{Call, Recording};
+use super::picture::escape_and_truncate;
+use super::recording::{RecordedOp, Recording};
 use crate::datum::Datum;
 use crate::history::{Op, Status};
 
 /// The violation text used when no more specific explanation exists.
-pub(crate) const NO_ORDER: &str = "no linearization exists once this operation is included";
+pub(crate) const NO_LINEARIZATION_TEXT: &str =
+    "no linearization exists once this operation is included";
 
 /// An operation as of some event in the history.
 #[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
-    /// The operation's index in `Recording::calls`.
-    pub n: usize,
-    pub op: &'a Call,
+pub(crate) struct OpView<'a> {
+    /// The operation's index in `Recording::ops`.
+    pub op_index: usize,
+    pub op: &'a RecordedOp,
     pub key: Option<&'a Datum>,
     pub input: &'a Datum,
     /// The result, if the operation had completed `ok` by that event.
@@ -29,15 +30,21 @@ pub(crate) struct View<'a> {
     pub status: Status,
 }
 
-impl<'a> View<'a> {
-    pub(crate) fn of(n: usize, op: &'a Call, tupled: bool, last: i64) -> Result<View<'a>, String> {
+impl<'a> OpView<'a> {
+    pub(crate) fn of(
+        op_index: usize,
+        op: &'a RecordedOp,
+        tupled: bool,
+        last: i64,
+    ) -> Result<OpView<'a>, String> {
         let ret = op.ret.filter(|ret| *ret <= last);
         let status = if ret.is_some() || op.ret.is_none() { op.status } else { Status::Unknown };
         let output = (status == Status::Ok).then_some(&op.output);
-        let mut view = View { n, op, key: op.key.as_ref(), input: &op.input, output, ret, status };
-        if let Some((key, input)) = pair(&op.input).filter(|_| tupled && !view.ranges()) {
+        let mut view =
+            OpView { op_index, op, key: op.key.as_ref(), input: &op.input, output, ret, status };
+        if let Some((key, input)) = as_pair(&op.input).filter(|_| tupled && !view.is_range_read()) {
             (view.key, view.input) = (Some(key), input);
-            view.output = match output.map(pair) {
+            view.output = match output.map(as_pair) {
                 Some(Some((same, output))) if same == key => Some(output),
                 Some(_) if view.f() == "read" && op.output != Datum::Absent => {
                     return Err(op.invalid_op_error(
@@ -54,13 +61,13 @@ impl<'a> View<'a> {
         &self.op.f
     }
 
-    pub(crate) fn ranges(&self) -> bool {
+    pub(crate) fn is_range_read(&self) -> bool {
         matches!(self.f(), "range" | "scan")
     }
 
     /// The return position of an `ok` operation. Otherwise `i64::MAX`, as it may take effect at any
     /// later time.
-    pub(crate) fn end(&self) -> i64 {
+    pub(crate) fn latest_effect_position(&self) -> i64 {
         self.ret.filter(|_| self.status == Status::Ok).unwrap_or(i64::MAX)
     }
 
@@ -69,16 +76,23 @@ impl<'a> View<'a> {
         let call = self.op.call;
         let ret = self.ret;
         let status = self.status;
-        Op { id: self.n.into(), client: None, action, call, ret, status }
+        Op { id: self.op_index.into(), client: None, action, call, ret, status }
     }
 
     /// Creates a permanent finding at this operation's return.
-    pub(crate) fn finding(&self, name: &'static str, text: String) -> Finding {
-        let at = self.ret.unwrap_or(self.op.call);
-        Finding { name, op: self.n, at, is_permanent: true, lines: vec![text], others: Vec::new() }
+    pub(crate) fn make_finding(&self, anomaly_name: &'static str, text: String) -> Finding {
+        let first_event = self.ret.unwrap_or(self.op.call);
+        Finding {
+            anomaly_name,
+            op_index: self.op_index,
+            first_event,
+            is_permanent: true,
+            message_lines: vec![text],
+            related_ops: Vec::new(),
+        }
     }
 
-    pub(crate) fn unsupported_op<T>(&self, known: &str) -> Result<T, String> {
+    pub(crate) fn unsupported_op_error<T>(&self, known: &str) -> Result<T, String> {
         Err(self.op.invalid_op_error(&format!(
             "no such operation in this model; expected one of: {known}"
         )))
@@ -86,17 +100,17 @@ impl<'a> View<'a> {
 
     /// A short description of the request and its response.
     pub(crate) fn label(&self) -> String {
-        let f = tame(self.f(), 16);
+        let f = escape_and_truncate(self.f(), 16);
         let is_read = matches!(self.f(), "read" | "get" | "dequeue" | "drain");
         let text = match (self.input, self.output) {
-            (_, Some(output)) if is_read => format!("{f} -> {}", brief(output)),
-            (input, Some(output)) if self.ranges() => {
-                format!("{f} {} -> {}", brief(input), brief(output))
+            (_, Some(output)) if is_read => format!("{f} -> {}", abbreviated_edn(output)),
+            (input, Some(output)) if self.is_range_read() => {
+                format!("{f} {} -> {}", abbreviated_edn(input), abbreviated_edn(output))
             }
             (_, Some(steps @ Datum::List(_))) => format!("{f} {}", super::edn::to_edn(steps)),
             (Datum::Absent, _) if self.f() != "write" => f,
             _ if is_read => f,
-            (input, _) => format!("{f} {}", brief(input)),
+            (input, _) => format!("{f} {}", abbreviated_edn(input)),
         };
         if self.status == Status::Fail { format!("{text} (failed)") } else { text }
     }
@@ -106,14 +120,14 @@ impl<'a> View<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     /// The anomaly's name, or empty if the only finding is that no linearization exists.
-    pub name: &'static str,
-    /// The offending operation. `others` lists the other operations involved.
-    pub op: usize,
-    pub others: Vec<usize>,
+    pub anomaly_name: &'static str,
+    /// The offending operation. `related_ops` lists the other operations involved.
+    pub op_index: usize,
+    pub related_ops: Vec<usize>,
     /// An estimate of the first event at which the anomaly appears.
-    pub at: i64,
+    pub first_event: i64,
     pub is_permanent: bool,
-    pub lines: Vec<String>,
+    pub message_lines: Vec<String>,
 }
 
 /// The status of an acknowledged write according to the final reads. With several keys or reads,
@@ -127,67 +141,67 @@ pub(crate) enum WriteStatus {
 
 /// The result of a model's check.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome {
+pub(crate) struct ModelCheckOutcome {
     pub findings: Vec<Finding>,
     /// Whether the search budget was exhausted.
     pub budget_exhausted: bool,
     /// Whether part of the history could not be checked.
-    pub unknown: bool,
+    pub is_inconclusive: bool,
     /// Observations that are not violations, with their counts.
-    pub remarks: BTreeMap<&'static str, usize>,
+    pub remark_counts: BTreeMap<&'static str, usize>,
     /// How many `ok` reads the model did not judge.
     pub skipped_reads: u64,
     /// For a durability check, the status of each acknowledged write, by its index among the calls.
     pub write_statuses: BTreeMap<usize, WriteStatus>,
 }
 
-impl Outcome {
+impl ModelCheckOutcome {
     /// Adds a finding, keeping only the earliest of each name.
-    pub(crate) fn add(&mut self, finding: Finding) {
+    pub(crate) fn add_finding(&mut self, finding: Finding) {
         let same = |known: &&mut Finding| {
-            (known.name, known.is_permanent) == (finding.name, finding.is_permanent)
+            (known.anomaly_name, known.is_permanent) == (finding.anomaly_name, finding.is_permanent)
         };
         match self.findings.iter_mut().find(same) {
-            Some(known) if finding.at < known.at => *known = finding,
+            Some(known) if finding.first_event < known.first_event => *known = finding,
             Some(_) => {}
             None => self.findings.push(finding),
         }
     }
 
-    pub(crate) fn remark(&mut self, what: &'static str) {
-        *self.remarks.entry(what).or_default() += 1;
+    pub(crate) fn add_remark(&mut self, what: &'static str) {
+        *self.remark_counts.entry(what).or_default() += 1;
     }
 }
 
 /// A history with its resolved model and options, ready to check.
-pub(crate) struct Case<'a> {
+pub(crate) struct ResolvedHistory<'a> {
     pub recording: &'a Recording,
     pub options: &'a Options,
     pub model: Model,
-    pub tupled: bool,
+    pub has_key_value_tuples: bool,
     /// Whether keys are read in ranges, and so are not independent.
-    pub ranges: bool,
-    pub init: Datum,
+    pub has_range_reads: bool,
+    pub default_value: Datum,
 }
 
-impl<'a> Case<'a> {
+impl<'a> ResolvedHistory<'a> {
     /// Whether only durability is checked.
-    pub(crate) fn durable(&self) -> bool {
+    pub(crate) fn is_durability_only(&self) -> bool {
         self.options.consistency == Some(Consistency::Durable)
     }
 
     /// The initial value of a key.
-    pub(crate) fn init(&self, key: Option<&Datum>) -> &Datum {
-        key.and_then(|key| self.recording.inits.get(key)).unwrap_or(&self.init)
+    pub(crate) fn initial_value(&self, key: Option<&Datum>) -> &Datum {
+        key.and_then(|key| self.recording.initial_values.get(key)).unwrap_or(&self.default_value)
     }
 
     /// Returns the operations up to event `last`, grouped by object.
-    pub(crate) fn objects(&self, last: i64) -> Result<Vec<Vec<View<'a>>>, String> {
-        let mut objects: BTreeMap<Option<&Datum>, Vec<View<'a>>> = BTreeMap::new();
-        let calls = self.recording.calls.iter().take_while(|call| call.call <= last);
+    pub(crate) fn ops_by_object(&self, last: i64) -> Result<Vec<Vec<OpView<'a>>>, String> {
+        let mut objects: BTreeMap<Option<&Datum>, Vec<OpView<'a>>> = BTreeMap::new();
+        let calls = self.recording.ops.iter().take_while(|call| call.call <= last);
         for (n, call) in calls.enumerate() {
-            let view = View::of(n, call, self.tupled, last)?;
-            let apart = !self.ranges && self.model != Model::Kafka;
+            let view = OpView::of(n, call, self.has_key_value_tuples, last)?;
+            let apart = !self.has_range_reads && self.model != Model::Kafka;
             objects.entry(view.key.filter(|_| apart)).or_default().push(view);
         }
         Ok(objects.into_values().collect())

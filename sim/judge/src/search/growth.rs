@@ -5,86 +5,94 @@
 //! The number of times an append would be needed is ignored. Counting it would be exact, but would
 //! need its own search.
 
-use super::{HEAD, Search};
-use crate::datum::{Shape, State};
-use crate::plan::Kind;
+use super::{LinearizationSearch, SENTINEL_ENTRY};
+use crate::datum::{HashedValue, ValueShape};
+use crate::plan::TaskKind;
 
-impl Search<'_> {
+impl LinearizationSearch<'_> {
     /// Whether the remaining reads may still be satisfied. Checks all of them if the value is also
     /// overwritten. Otherwise checks only the next few, since all observed one growing value.
-    pub(super) fn reads_are_satisfiable(&mut self, state: State) -> bool {
+    pub(super) fn reads_are_satisfiable(&mut self, state: HashedValue) -> bool {
         let plan = self.plan;
-        let fits = |path: usize| plan.paths[path].is_reachable_from(state);
-        if plan.mixed {
-            self.cost += plan.paths.len() as u64;
-            return (0..plan.paths.len()).all(|path| {
-                self.readers[path] == 0
-                    || (self.prefix_writes[path] > 0 || fits(path))
-                        && self.is_reachable(path, state)
+        let fits = |path: usize| plan.append_paths[path].is_reachable_from(state);
+        if plan.mixes_appends_and_writes {
+            self.uncharged_cost += plan.append_paths.len() as u64;
+            return (0..plan.append_paths.len()).all(|path| {
+                self.reads_per_path[path] == 0
+                    || (self.prefix_writes_per_path[path] > 0 || fits(path))
+                        && self.is_path_reachable(path, state)
             });
         }
-        while plan.reads.get(self.first_read).is_some_and(|t| self.done[*t as usize]) {
-            self.first_read += 1;
+        while plan
+            .read_tasks
+            .get(self.first_remaining_read)
+            .is_some_and(|t| self.is_linearized[*t as usize])
+        {
+            self.first_remaining_read += 1;
         }
-        let left = plan.reads[self.first_read..].iter().filter(|t| !self.done[**t as usize]);
-        let mut next = left.map(|t| plan.tasks[*t as usize].path as usize).take(3);
-        !plan.has_prefixes || next.all(|path| self.prefix_writes[path] > 0 || fits(path))
+        let left = plan.read_tasks[self.first_remaining_read..]
+            .iter()
+            .filter(|t| !self.is_linearized[**t as usize]);
+        let mut next = left.map(|t| plan.tasks[*t as usize].path_index as usize).take(3);
+        !plan.has_prefix_paths
+            || next.all(|path| self.prefix_writes_per_path[path] > 0 || fits(path))
     }
 
     /// Whether the remaining appends may produce a path's value, from the current value or a
     /// remaining write. Ignores how many times each append would be needed.
-    fn is_reachable(&mut self, path: usize, state: State) -> bool {
-        let path = &self.plan.paths[path];
-        self.cost += 1 + (path.steps.len() + path.starts.len()) as u64;
-        let end = path.state.len as usize;
-        if !matches!(state.shape, Shape::Absent) && state.shape != path.state.shape {
+    fn is_path_reachable(&mut self, path: usize, state: HashedValue) -> bool {
+        let path = &self.plan.append_paths[path];
+        self.uncharged_cost += 1 + (path.append_steps.len() + path.prefix_writes.len()) as u64;
+        let end = path.read_result.len as usize;
+        if !matches!(state.shape, ValueShape::Absent) && state.shape != path.read_result.shape {
             return true;
         }
-        self.lengths.clear();
-        self.lengths.resize(end + 1, false);
+        self.reachable_lengths.clear();
+        self.reachable_lengths.resize(end + 1, false);
         if path.is_reachable_from(state) {
-            self.lengths[state.len as usize] = true;
+            self.reachable_lengths[state.len as usize] = true;
         }
-        for (task, len) in &path.starts {
+        for (task, len) in &path.prefix_writes {
             // A scalar may become the start of a list, which comparing lengths cannot capture.
             let same = matches!(&self.plan.tasks[*task as usize].kind,
-                Kind::Write(value) if value.shape == path.state.shape || value.shape == Shape::Absent);
-            if !self.done[*task as usize] && !same {
+                TaskKind::Write(value) if value.shape == path.read_result.shape || value.shape == ValueShape::Absent);
+            if !self.is_linearized[*task as usize] && !same {
                 return true;
             }
-            self.lengths[*len as usize] |= !self.done[*task as usize];
+            self.reachable_lengths[*len as usize] |= !self.is_linearized[*task as usize];
         }
-        for (from, effect, to) in &path.steps {
-            if self.lengths[*from as usize] && self.supply[*effect as usize] > 0 {
-                self.lengths[*to as usize] = true;
+        for (from, effect, to) in &path.append_steps {
+            if self.reachable_lengths[*from as usize] && self.tasks_per_effect[*effect as usize] > 0
+            {
+                self.reachable_lengths[*to as usize] = true;
             }
         }
-        self.lengths[end]
+        self.reachable_lengths[end]
     }
 
     /// Returns the paths of the reads that can be linearized next.
-    pub(super) fn pending(&self) -> Vec<u32> {
+    pub(super) fn pending_read_paths(&self) -> Vec<u32> {
         let mut pending = Vec::new();
-        let mut entry = self.next[HEAD as usize];
-        while entry != HEAD {
-            let (task, calls) = self.entries[entry as usize];
+        let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
+        while entry != SENTINEL_ENTRY {
+            let (task, calls) = self.list_entries[entry as usize];
             let task = &self.plan.tasks[task as usize];
             if !calls {
                 break;
             }
-            if matches!(task.kind, Kind::Read(_)) {
-                pending.push(task.path);
+            if matches!(task.kind, TaskKind::Read(_)) {
+                pending.push(task.path_index);
             }
-            entry = self.next[entry as usize];
+            entry = self.next_entry[entry as usize];
         }
         pending
     }
 
     /// Returns 0 if a pending read returned this value, 1 if one returned an extension of it, and 2
     /// otherwise.
-    pub(super) fn rank(&self, pending: &[u32], state: State) -> u8 {
-        let paths = || pending.iter().map(|path| &self.plan.paths[*path as usize]);
-        if paths().any(|path| path.state == state) {
+    pub(super) fn rank_by_pending_reads(&self, pending: &[u32], state: HashedValue) -> u8 {
+        let paths = || pending.iter().map(|path| &self.plan.append_paths[*path as usize]);
+        if paths().any(|path| path.read_result == state) {
             0
         } else if paths().any(|path| path.is_reachable_from(state)) {
             1

@@ -2,54 +2,56 @@
 //! may be invoked at one instant, so scanning them all at each node would be quadratic: a task invoked with
 //! no return since its predecessor's invocation stays out of the list, and takes the predecessor's place.
 
-use super::{HEAD, Search};
+use super::{LinearizationSearch, SENTINEL_ENTRY};
 
-impl Search<'_> {
+impl LinearizationSearch<'_> {
     /// Takes the waiting tasks out of the initial list.
-    pub(super) fn hide_waiting(&mut self) {
+    pub(super) fn unlink_waiting_tasks(&mut self) {
         let tasks = &self.plan.tasks;
-        if tasks.iter().all(|task| task.after.is_none()) {
+        if tasks.iter().all(|task| task.predecessor.is_none()) {
             return;
         }
         let mut returns = 0;
-        let mut returns_before = Vec::with_capacity(self.entries.len());
-        for (_, is_call) in &self.entries {
+        let mut returns_before = Vec::with_capacity(self.list_entries.len());
+        for (_, is_call) in &self.list_entries {
             returns_before.push(returns);
             returns += u32::from(!is_call);
         }
-        self.waiting = vec![Vec::new(); tasks.len()];
+        self.waiting_successors = vec![Vec::new(); tasks.len()];
         for (i, task) in tasks.iter().enumerate() {
-            let Some(parent) = task.after.map(|parent| parent as usize) else { continue };
-            let entry = self.call[i];
-            if returns_before[entry as usize] == returns_before[self.call[parent] as usize] {
-                self.waiting[parent].push(entry);
-                self.unlink(entry);
+            let Some(parent) = task.predecessor.map(|parent| parent as usize) else { continue };
+            let entry = self.call_entry[i];
+            if returns_before[entry as usize] == returns_before[self.call_entry[parent] as usize] {
+                self.waiting_successors[parent].push(entry);
+                self.unlink_entry(entry);
             }
         }
     }
 
     /// Inserts the tasks that wait for `task` after its invocation, which is still in the list.
-    pub(super) fn release_waiting(&mut self, task: usize) {
-        let call = self.call[task];
-        debug_assert_ne!(call, HEAD);
-        for i in 0..self.waiting.get(task).map_or(0, Vec::len) {
-            let entry = self.waiting[task][i];
-            self.prev[entry as usize] = call;
-            self.next[entry as usize] = self.next[call as usize];
-            self.relink(entry);
-            self.cost += 1;
+    pub(super) fn release_successors(&mut self, task: usize) {
+        let call = self.call_entry[task];
+        debug_assert_ne!(call, SENTINEL_ENTRY);
+        for i in 0..self.waiting_successors.get(task).map_or(0, Vec::len) {
+            let entry = self.waiting_successors[task][i];
+            self.prev_entry[entry as usize] = call;
+            self.next_entry[entry as usize] = self.next_entry[call as usize];
+            self.relink_entry(entry);
+            self.uncharged_cost += 1;
         }
     }
 
-    /// Reverts `release_waiting`.
-    pub(super) fn recall_waiting(&mut self, task: usize) {
-        for i in 0..self.waiting.get(task).map_or(0, Vec::len) {
-            self.unlink(self.waiting[task][i]);
+    /// Reverts `release_successors`.
+    pub(super) fn unlink_successors(&mut self, task: usize) {
+        for i in 0..self.waiting_successors.get(task).map_or(0, Vec::len) {
+            self.unlink_entry(self.waiting_successors[task][i]);
         }
     }
 
     /// Whether the predecessor of `task`, if it has one, is done.
-    pub(super) fn is_ready(&self, task: u32) -> bool {
-        self.plan.tasks[task as usize].after.is_none_or(|parent| self.done[parent as usize])
+    pub(super) fn is_predecessor_done(&self, task: u32) -> bool {
+        self.plan.tasks[task as usize]
+            .predecessor
+            .is_none_or(|parent| self.is_linearized[parent as usize])
     }
 }

@@ -20,43 +20,43 @@ impl Rng {
         self.next() % n
     }
 
-    pub fn chance(&mut self, percent: u64) -> bool {
+    pub fn percent_chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 }
 
-pub const MODELS: [&str; 4] = ["register", "cas-register", "kv", "log"];
+pub const MODEL_NAMES: [&str; 4] = ["register", "cas-register", "kv", "log"];
 
 /// The parameters of a generated history.
 #[derive(Clone)]
-pub struct Shape {
+pub struct HistoryShape {
     pub model: &'static str,
-    pub ops: u64,
-    pub clients: u64,
-    pub keys: u64,
+    pub op_count: u64,
+    pub client_count: u64,
+    pub key_count: u64,
     /// The number of possible values, or 0 to make all values distinct.
-    pub values: u64,
+    pub distinct_values: u64,
     /// In percent: reads, unknown outcomes, failures.
-    pub reads: u64,
-    pub unknown: u64,
-    pub fail: u64,
+    pub read_percent: u64,
+    pub unknown_percent: u64,
+    pub fail_percent: u64,
     /// The number of responses to corrupt.
-    pub wrong: u64,
+    pub responses_to_corrupt: u64,
     /// Whether `kv` appends strings rather than list items.
-    pub texts: bool,
+    pub appends_strings: bool,
     /// The percentage chance of starting an operation rather than advancing one. Controls
     /// concurrency.
     pub start_percent: u64,
 }
 
-struct InFlight {
-    op: usize,
+struct InFlightOp {
+    op_index: usize,
     client: u64,
     applied: bool,
 }
 
 /// Applies an operation to `state` and returns the response. Null means absent.
-pub fn apply(model: &str, state: &mut Value, f: &str, input: &[Value]) -> Value {
+pub fn apply_op(model: &str, state: &mut Value, f: &str, input: &[Value]) -> Value {
     match f {
         "read" | "get" => state.clone(),
         "write" | "put" => {
@@ -88,11 +88,11 @@ pub fn apply(model: &str, state: &mut Value, f: &str, input: &[Value]) -> Value 
     }
 }
 
-fn random_request(shape: &Shape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Value>) {
-    let mut value = |tag: u64| match (shape.values, shape.model) {
-        (0, "kv") if shape.texts => json!(format!("x {tag} {n} y")),
+fn random_request(shape: &HistoryShape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Value>) {
+    let mut value = |tag: u64| match (shape.distinct_values, shape.model) {
+        (0, "kv") if shape.appends_strings => json!(format!("x {tag} {n} y")),
         (0, _) => json!(n * 2 + tag),
-        (most, "kv") if shape.texts => {
+        (most, "kv") if shape.appends_strings => {
             let item = rng.below(most);
             json!(["a", "b", "ab", "ba", "aa"][(item % 5) as usize])
         }
@@ -100,85 +100,88 @@ fn random_request(shape: &Shape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Va
     };
     let a = value(0);
     let b = value(1);
-    let read = rng.chance(shape.reads);
+    let read = rng.percent_chance(shape.read_percent);
     match shape.model {
         "kv" if read => ("get", vec![]),
         // List items need a list to begin with.
-        "kv" if rng.chance(30) && shape.texts => ("put", vec![a]),
-        "kv" if rng.chance(20) && !shape.texts => ("put", vec![json!([a])]),
+        "kv" if rng.percent_chance(30) && shape.appends_strings => ("put", vec![a]),
+        "kv" if rng.percent_chance(20) && !shape.appends_strings => ("put", vec![json!([a])]),
         "kv" => ("append", vec![a]),
         _ if read => ("read", vec![]),
         "log" => ("append", vec![a]),
-        "cas-register" if rng.chance(50) => ("cas", vec![a, b]),
+        "cas-register" if rng.percent_chance(50) => ("cas", vec![a, b]),
         _ => ("write", vec![a]),
     }
 }
 
 /// Generates a history as the JSON object of one JSONL line.
-pub fn history(shape: &Shape, rng: &mut Rng) -> Value {
+pub fn generate_history(shape: &HistoryShape, rng: &mut Rng) -> Value {
     let init = match (shape.model, rng.below(3)) {
         ("log", 0) => json!([0]),
         ("log", _) | ("kv", _) | (_, 0) => Value::Null,
         _ => json!(0),
     };
-    let nil = if rng.chance(75) { "absent" } else { "any" };
-    let mut states = vec![init.clone(); shape.keys as usize];
+    let nil = if rng.percent_chance(75) { "absent" } else { "any" };
+    let mut states = vec![init.clone(); shape.key_count as usize];
     if shape.model == "log" && init.is_null() {
         states[0] = json!([]);
     }
     let mut ops: Vec<Value> = Vec::new();
-    let mut in_flight: Vec<InFlight> = Vec::new();
+    let mut in_flight: Vec<InFlightOp> = Vec::new();
     let mut dropped = 0;
     let mut position = 0;
-    while (ops.len() as u64) < shape.ops || !in_flight.is_empty() {
-        let room = (in_flight.len() as u64) < shape.clients && (ops.len() as u64) < shape.ops;
-        let begin = room && (in_flight.is_empty() || rng.chance(shape.start_percent));
+    while (ops.len() as u64) < shape.op_count || !in_flight.is_empty() {
+        let room =
+            (in_flight.len() as u64) < shape.client_count && (ops.len() as u64) < shape.op_count;
+        let begin = room && (in_flight.is_empty() || rng.percent_chance(shape.start_percent));
         if begin {
             let (f, input) = random_request(shape, rng, ops.len() as u64);
-            let free = (0..shape.clients).find(|c| in_flight.iter().all(|g| g.client != *c));
+            let free = (0..shape.client_count).find(|c| in_flight.iter().all(|g| g.client != *c));
             let client = free.expect("a client is idle");
-            let key = rng.below(shape.keys);
+            let key = rng.below(shape.key_count);
             ops.push(json!({
                 "id": ops.len(), "client": client + 1000 * dropped, "f": f, "in": input, "call": position,
                 "ret": null, "status": "unknown", "key": format!("k{key}"),
             }));
-            in_flight.push(InFlight { op: ops.len() - 1, client, applied: false });
+            in_flight.push(InFlightOp { op_index: ops.len() - 1, client, applied: false });
             position += 1;
             continue;
         }
         let at = rng.below(in_flight.len() as u64) as usize;
         if !in_flight[at].applied {
-            let fails = rng.chance(shape.fail);
-            let op = &mut ops[in_flight[at].op];
+            let fails = rng.percent_chance(shape.fail_percent);
+            let op = &mut ops[in_flight[at].op_index];
             let key = op["key"].as_str().unwrap()[1..].parse::<usize>().unwrap();
             let f = op["f"].clone();
             let input = op["in"].clone();
             if fails {
                 op["status"] = json!("fail");
-            } else if rng.chance(90) || !rng.chance(shape.unknown) {
+            } else if rng.percent_chance(90) || !rng.percent_chance(shape.unknown_percent) {
                 let f = f.as_str().unwrap();
-                op["out"] = apply(shape.model, &mut states[key], f, input.as_array().unwrap());
+                op["out"] = apply_op(shape.model, &mut states[key], f, input.as_array().unwrap());
                 op["status"] = json!("ok");
             }
             in_flight[at].applied = true;
             continue;
         }
         let ended = in_flight.swap_remove(at);
-        let op = &mut ops[ended.op];
-        if op["status"] == "ok" && rng.chance(shape.unknown) || op["status"] == "unknown" {
+        let op = &mut ops[ended.op_index];
+        if op["status"] == "ok" && rng.percent_chance(shape.unknown_percent)
+            || op["status"] == "unknown"
+        {
             op["status"] = json!("unknown");
             op["out"] = Value::Null;
             dropped += 1;
-            if rng.chance(50) {
+            if rng.percent_chance(50) {
                 continue;
             }
         }
         op["ret"] = json!(position);
         position += 1;
     }
-    for _ in 0..shape.wrong {
+    for _ in 0..shape.responses_to_corrupt {
         let at = rng.below(ops.len() as u64) as usize;
-        if rng.chance(50) {
+        if rng.percent_chance(50) {
             copy_other_response(&mut ops, at, rng);
         } else {
             corrupt_response(shape, &mut ops[at], rng);
@@ -201,10 +204,12 @@ fn copy_other_response(ops: &mut [Value], at: usize, rng: &mut Rng) {
 }
 
 /// Replaces the response with a random one, if the operation has a checkable response.
-fn corrupt_response(shape: &Shape, op: &mut Value, rng: &mut Rng) {
-    let values = shape.values.max(3);
+fn corrupt_response(shape: &HistoryShape, op: &mut Value, rng: &mut Rng) {
+    let values = shape.distinct_values.max(3);
     let wrong = match (op["f"].as_str().unwrap(), shape.model) {
-        ("get", _) if shape.texts => json!(["", "a", "b", "ab", "aba"][rng.below(5) as usize]),
+        ("get", _) if shape.appends_strings => {
+            json!(["", "a", "b", "ab", "aba"][rng.below(5) as usize])
+        }
         ("get", _) | ("read", "log") => {
             let len = rng.below(3);
             (0..len).map(|_| json!(rng.below(values))).collect()
@@ -214,7 +219,7 @@ fn corrupt_response(shape: &Shape, op: &mut Value, rng: &mut Rng) {
             n => json!(n - 1),
         },
         ("append", "log") => json!(rng.below(4)),
-        ("cas", _) => json!(rng.chance(50)),
+        ("cas", _) => json!(rng.percent_chance(50)),
         _ => return,
     };
     if op["status"] == "ok" {
@@ -223,20 +228,20 @@ fn corrupt_response(shape: &Shape, op: &mut Value, rng: &mut Rng) {
 }
 
 /// A small history of a random shape.
-pub fn small(rng: &mut Rng) -> Value {
-    let model = MODELS[rng.below(4) as usize];
-    let shape = Shape {
+pub fn small_random_history(rng: &mut Rng) -> Value {
+    let model = MODEL_NAMES[rng.below(4) as usize];
+    let shape = HistoryShape {
         model,
-        ops: 2 + rng.below(6),
-        clients: 1 + rng.below(4),
-        keys: if model == "kv" { 1 + rng.below(2) } else { 1 },
-        values: 2 + rng.below(3),
-        reads: 30 + rng.below(40),
-        unknown: 15 * rng.below(3),
-        fail: 10 * rng.below(2),
-        wrong: [0, 2, 3, 4][rng.below(4) as usize],
-        texts: rng.chance(50),
+        op_count: 2 + rng.below(6),
+        client_count: 1 + rng.below(4),
+        key_count: if model == "kv" { 1 + rng.below(2) } else { 1 },
+        distinct_values: 2 + rng.below(3),
+        read_percent: 30 + rng.below(40),
+        unknown_percent: 15 * rng.below(3),
+        fail_percent: 10 * rng.below(2),
+        responses_to_corrupt: [0, 2, 3, 4][rng.below(4) as usize],
+        appends_strings: rng.percent_chance(50),
         start_percent: 30 + rng.below(50),
     };
-    history(&shape, rng)
+    generate_history(&shape, rng)
 }

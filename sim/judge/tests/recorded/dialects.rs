@@ -2,12 +2,12 @@
 //! violation is reported with its shortest prefix and a diagram that escapes terminal control
 //! characters. JSONL supports the additional models too.
 
-use judge::recorded::{Dialect, Line, Options, Recording, Sniffer, line, picture, value};
+use judge::recorded::{Dialect, Line, Options, Recording, Sniffer, line, render_diagram, value};
 use proptest::prelude::*;
 
-use super::shorthand::{judged, log, read};
+use super::shorthand::{expand_shorthand, judge_text, parse_history};
 
-const STALE: [(u8, &str, &str, &str); 6] = [
+const STALE_READ_EVENTS: [(u8, &str, &str, &str); 6] = [
     (0, "invoke", "write", "1"),
     (0, "ok", "write", "1"),
     (1, "invoke", "read", "nil"),
@@ -22,7 +22,7 @@ fn all_dialects_give_the_same_result() {
         let event = |(p, kind, f, v): (u8, &str, &str, &str)| {
             form.replace("$p", &p.to_string()).replace("$t", kind).replace("$f", f).replace("$v", v)
         };
-        format!("{before}{}{after}", STALE.map(event).concat())
+        format!("{before}{}{after}", STALE_READ_EVENTS.map(event).concat())
     };
     let map = "{:process $p, :type :$t, :f :$f, :value $v}";
     let nemesis = "{:process :nemesis, :type :info, :f :start, :value {\"n1\" #{\"n2\"}}}\n";
@@ -46,7 +46,7 @@ fn all_dialects_give_the_same_result() {
             "Analysis invalid! 3 :ok :read 7\n",
         ),
     ] {
-        let report = judged(&text, &Options::default());
+        let report = judge_text(&text, &Options::default());
         assert_eq!(
             (report.events, report.violation.map(|v| v.prefix_events)),
             (6, Some(4)),
@@ -65,7 +65,7 @@ fn jsonl_is_detected() {
     ] {
         let mut sniffer = Sniffer::default();
         assert_eq!(
-            text.lines().find_map(|line| sniffer.line(line)),
+            text.lines().find_map(|line| sniffer.feed_line(line)),
             Some(Dialect::Jsonl),
             "{text}"
         );
@@ -86,39 +86,43 @@ fn malformed_input_is_rejected() {
         ("0 :invoke :echo 1", "no model supports"),
         ("0 :invoke :cas 1", "[old new]"),
     ] {
-        let error = read(text).and_then(|read| read.judge(&Options::default())).unwrap_err();
+        let error =
+            parse_history(text).and_then(|read| read.judge(&Options::default())).unwrap_err();
         assert!(error.contains(why), "{text}: {error}");
     }
-    assert!(!read("[{:type :invoke :f :read}\n").unwrap().whole());
+    assert!(!parse_history("[{:type :invoke :f :read}\n").unwrap().is_complete());
     assert!(value("1 2").is_err() && value("").is_err() && value("\"\"").is_ok());
 }
 
 #[test]
 fn violation_is_rendered_as_a_diagram() {
-    let text = log("0 do write 1; 2 invoke write 3; 1 do read ->2; 1 do read ->1");
-    let violation = judged(&text, &Options::default()).violation.unwrap();
+    let text = expand_shorthand("0 do write 1; 2 invoke write 3; 1 do read ->2; 1 do read ->1");
+    let violation = judge_text(&text, &Options::default()).violation.unwrap();
     let lanes = [
         "  0  |-- write 1 --|",
         "! 1                                            |= read -> 2 =|",
         "  2                              |---------------- write 3 ---------------->",
     ];
-    assert_eq!(picture(&violation.around), lanes);
+    assert_eq!(render_diagram(&violation.around), lanes);
     assert_eq!(violation.lines, ["expected one of: read -> 1 | read -> 3"]);
     assert_eq!((violation.prefix_events, violation.line), (5, Some(5)));
 }
 
 #[test]
 fn prefix_extends_to_the_failure_of_an_observed_write() {
-    let text = log("0 invoke write 1; 1 do read ->1; 1 do read ->1; 0 fail write 1; 1 do read ->1");
-    assert_eq!(judged(&text, &Options::default()).violation.unwrap().prefix_events, 6);
+    let text = expand_shorthand(
+        "0 invoke write 1; 1 do read ->1; 1 do read ->1; 0 fail write 1; 1 do read ->1",
+    );
+    assert_eq!(judge_text(&text, &Options::default()).violation.unwrap().prefix_events, 6);
 }
 
 #[test]
 fn terminal_control_characters_are_escaped() {
-    let text = log("0 do read [:\u{1b}k nil]->[:\u{1b}k :\u{9b}2J\u{202e}]");
-    let violation = judged(&text, &Options::default()).violation.unwrap();
+    let text = expand_shorthand("0 do read [:\u{1b}k nil]->[:\u{1b}k :\u{9b}2J\u{202e}]");
+    let violation = judge_text(&text, &Options::default()).violation.unwrap();
     let labels = violation.around.iter().map(|bar| bar.label.clone()).collect();
-    let all = [picture(&violation.around), labels, violation.lines, vec![violation.key.unwrap()]];
+    let all =
+        [render_diagram(&violation.around), labels, violation.lines, vec![violation.key.unwrap()]];
     assert!(all.concat().concat().chars().all(|c| c.is_ascii() && !c.is_control()), "{all:?}");
 }
 
@@ -154,7 +158,7 @@ fn jsonl_supports_the_additional_models() {
     assert!(verdict("heap", "null", [add, add]).contains("kafka, multi-register"));
 }
 
-fn form() -> impl Strategy<Value = String> {
+fn arb_edn_form() -> impl Strategy<Value = String> {
     let leaf = "nil|0|1|-9223372036854775808|:r|:w|:append|:send|:poll|\"é\"";
     leaf.prop_recursive(4, 12, 3, |inner| {
         prop::collection::vec(inner, 0..4).prop_map(|items| format!("[{}]", items.join(" ")))
@@ -164,7 +168,7 @@ fn form() -> impl Strategy<Value = String> {
 proptest! {
     #[test]
     fn no_text_panics(text in r#"([\[\](){}#_"\\;, \né]|\\u|:type|:ok|:invoke|1|\PC){0,40}"#) {
-        let _ = (value(&text), read(&text));
+        let _ = (value(&text), parse_history(&text));
         for dialect in [Dialect::Edn, Dialect::Log] {
             let mut recording = Recording::new(dialect);
             text.split_inclusive('\n').for_each(|line| drop(recording.line(line)));
@@ -173,15 +177,15 @@ proptest! {
     }
 
     #[test]
-    fn no_values_panic(values in prop::collection::vec((any::<bool>(), form(), form()), 1..4)) {
+    fn no_values_panic(values in prop::collection::vec((any::<bool>(), arb_edn_form(), arb_edn_form()), 1..4)) {
         let names = "write cas append add enqueue drain txn send poll range put acquire";
         for f in names.split(' ') {
             let op = |(reads, asked, answer): &(bool, String, String)| {
                 format!("0 do {} {asked}->{answer}", if *reads { "read" } else { f })
             };
-            let text = log(&values.iter().map(op).collect::<Vec<_>>().join(";"));
-            let report = read(&text).and_then(|read| read.judge(&Options::default()));
-            let _ = report.map(|report| report.violation.map(|v| picture(&v.around)));
+            let text = expand_shorthand(&values.iter().map(op).collect::<Vec<_>>().join(";"));
+            let report = parse_history(&text).and_then(|read| read.judge(&Options::default()));
+            let _ = report.map(|report| report.violation.map(|v| render_diagram(&v.around)));
         }
     }
 }

@@ -3,11 +3,11 @@
 
 use judge::recorded::{Consistency, Report};
 
-use super::shorthand::{judged, options_at};
+use super::shorthand::{judge_text, options_at_level};
 
 /// Judges sequential operations, written as `f input -> output; ..`. A leading `!` marks one as final, and
 /// `?` or `-` ends it with `info` or `fail`. The nth operation has the index n, from 0.
-fn report(short: &str) -> Report {
+fn judge_shorthand(short: &str) -> Report {
     let mut text = String::new();
     for (i, op) in short.split("; ").enumerate() {
         let is_final = op.starts_with('!');
@@ -20,13 +20,13 @@ fn report(short: &str) -> Report {
         text +=
             &format!("{{:process {i} :type :{end} :f :{f} :value {output} :final? {is_final}}}\n");
     }
-    judged(&text, &options_at(Some(Consistency::Durable)))
+    judge_text(&text, &options_at_level(Some(Consistency::Durable)))
 }
 
 /// Checks `verdict anomalies.. acknowledged/read back/lost`.
 #[track_caller]
-fn check(short: &str, expected: &str) {
-    let Report { verdict, violation, counts, .. } = report(short);
+fn assert_durability(short: &str, expected: &str) {
+    let Report { verdict, violation, counts, .. } = judge_shorthand(short);
     let names =
         [vec![verdict], violation.map(|found| found.anomalies).unwrap_or_default()].concat();
     let numbers = [counts.writes_acknowledged, counts.writes_read_back, counts.writes_lost];
@@ -36,73 +36,82 @@ fn check(short: &str, expected: &str) {
 
 #[test]
 fn registers() {
-    check("write 1; write 2; read nil -> 1; !read nil -> 2", "valid 2/2/0");
-    check("write 1; write 2; write 3; !read nil -> 1", "violated lost 3/1/2");
-    check("write 1; !read nil -> 1; !read nil; !read nil", "violated lost 1/0/1");
-    check("write 1; -write 2; !read nil -> 2", "violated unexpected 1/0/1");
-    check("?write 1; write 2; !read nil -> 1", "valid 1/1/0");
-    check("write 1; !read nil -> 1; !write 2", "valid 2/1/0");
-    check("write 1; !read nil -> 1; write 2", "unknown 2/1/0");
-    check("write 1; !?read nil", "unknown 1/0/0");
-    check("acquire; release", "valid 0/0/0");
+    assert_durability("write 1; write 2; read nil -> 1; !read nil -> 2", "valid 2/2/0");
+    assert_durability("write 1; write 2; write 3; !read nil -> 1", "violated lost 3/1/2");
+    assert_durability("write 1; !read nil -> 1; !read nil; !read nil", "violated lost 1/0/1");
+    assert_durability("write 1; -write 2; !read nil -> 2", "violated unexpected 1/0/1");
+    assert_durability("?write 1; write 2; !read nil -> 1", "valid 1/1/0");
+    assert_durability("write 1; !read nil -> 1; !write 2", "valid 2/1/0");
+    assert_durability("write 1; !read nil -> 1; write 2", "unknown 2/1/0");
+    assert_durability("write 1; !?read nil", "unknown 1/0/0");
+    assert_durability("acquire; release", "valid 0/0/0");
 }
 
 #[test]
 fn a_report_names_the_operations() {
-    let lost = report("write 1; write 2; write 3; read nil -> 3; !read nil -> 1");
+    let lost = judge_shorthand("write 1; write 2; write 3; read nil -> 3; !read nil -> 1");
     assert_eq!(lost.counts.reads, 1);
     let around = lost.violation.expect("violated").around;
     let shown: Vec<(&str, bool)> =
         around.iter().map(|bar| (bar.id.as_str(), bar.failing)).collect();
     assert_eq!(shown, [("0", false), ("2", false), ("4", true)]);
-    let unread = report("put [:a 1]; put [:b 1]; put [:c 1]; !get [:a nil] -> [:a 1]");
-    assert_eq!(unread.counts.first_unread, Some(1));
+    let unread = judge_shorthand("put [:a 1]; put [:b 1]; put [:c 1]; !get [:a nil] -> [:a 1]");
+    assert_eq!(unread.counts.first_unread_write, Some(1));
     assert!(unread.notes.iter().any(|note| note.ends_with("no ok final read covers: 2")));
 }
 
 #[test]
 fn transactions_and_ranges() {
     let write = "txn [[:w :x 0] [:w :x 1] [:w :y 1]]";
-    check(&format!("{write}; !txn [[:r :x 1] [:r :y 1]]"), "valid 1/1/0");
-    check(&format!("{write}; !txn [[:r :x 1]]"), "unknown 1/0/0");
-    check(&format!("{write}; !txn [[:r :x nil] [:r :y nil]]"), "violated lost 1/0/1");
-    check("put [1 5]; put [2 6]; !range [nil nil] -> [[1 5]]", "violated lost 2/1/1");
-    check("put [1 5]; put [2 6]; !range [1 2] -> [[1 5]]", "unknown 2/1/0");
+    assert_durability(&format!("{write}; !txn [[:r :x 1] [:r :y 1]]"), "valid 1/1/0");
+    assert_durability(&format!("{write}; !txn [[:r :x 1]]"), "unknown 1/0/0");
+    assert_durability(&format!("{write}; !txn [[:r :x nil] [:r :y nil]]"), "violated lost 1/0/1");
+    assert_durability("put [1 5]; put [2 6]; !range [nil nil] -> [[1 5]]", "violated lost 2/1/1");
+    assert_durability("put [1 5]; put [2 6]; !range [1 2] -> [[1 5]]", "unknown 2/1/0");
 }
 
 #[test]
 fn collections() {
-    check("add 1; add 2; read nil -> []; !read nil -> [2 1]", "valid 2/2/0");
-    check("add 1; add 2; !read nil -> [2]", "violated lost 2/1/1");
-    check("add 1; -add 2; !read nil -> [1 2]", "violated unexpected 1/1/0");
-    check("append 1; append 1; !read nil -> [1]", "violated lost 2/1/1");
-    check("txn [[:append :x 1]]; txn [[:append :x 2]]; !txn [[:r :x [1]]]", "violated lost 2/1/1");
+    assert_durability("add 1; add 2; read nil -> []; !read nil -> [2 1]", "valid 2/2/0");
+    assert_durability("add 1; add 2; !read nil -> [2]", "violated lost 2/1/1");
+    assert_durability("add 1; -add 2; !read nil -> [1 2]", "violated unexpected 1/1/0");
+    assert_durability("append 1; append 1; !read nil -> [1]", "violated lost 2/1/1");
+    assert_durability(
+        "txn [[:append :x 1]]; txn [[:append :x 2]]; !txn [[:r :x [1]]]",
+        "violated lost 2/1/1",
+    );
     let text = r#"append "a"; put "b"; append "c"; !get nil -> "#;
-    check(&format!(r#"{text}"bc""#), "valid 3/3/0");
-    check(&format!(r#"{text}"b""#), "violated lost 3/2/1");
-    check(&format!(r#"{text}"ac""#), "violated lost 3/2/1");
+    assert_durability(&format!(r#"{text}"bc""#), "valid 3/3/0");
+    assert_durability(&format!(r#"{text}"b""#), "violated lost 3/2/1");
+    assert_durability(&format!(r#"{text}"ac""#), "violated lost 3/2/1");
 }
 
 #[test]
 fn counters() {
-    check("add 1; ?add 2; read nil -> 0; !read nil -> 3", "valid 1/1/0");
-    check("add 1; add 1; add 1; !read nil -> 1", "violated out-of-bounds 3/1/2");
-    check("add 1; !read nil -> 2", "violated out-of-bounds 1/1/0");
-    check("add 1; read nil -> 1", "unknown 1/0/0");
+    assert_durability("add 1; ?add 2; read nil -> 0; !read nil -> 3", "valid 1/1/0");
+    assert_durability("add 1; add 1; add 1; !read nil -> 1", "violated out-of-bounds 3/1/2");
+    assert_durability("add 1; !read nil -> 2", "violated out-of-bounds 1/1/0");
+    assert_durability("add 1; read nil -> 1", "unknown 1/0/0");
 }
 
 #[test]
 fn queues_and_partitions() {
-    check("enqueue 1; enqueue 2; dequeue nil -> 2; !drain nil -> [1]", "valid 2/2/0");
-    check("enqueue 1; enqueue 2; !dequeue nil -> 2; !dequeue nil", "violated lost 2/1/1");
-    check("enqueue 1; enqueue 2; !dequeue nil -> 1", "unknown 2/1/0");
-    check("enqueue 1; ?dequeue nil; !drain nil -> []", "valid 1/0/0");
-    check("enqueue 1; enqueue 2; ?drain nil; !drain nil -> []", "unknown 2/0/0");
-    check("enqueue 1; !drain nil -> [1 7]", "violated unexpected 1/1/0");
+    assert_durability("enqueue 1; enqueue 2; dequeue nil -> 2; !drain nil -> [1]", "valid 2/2/0");
+    assert_durability(
+        "enqueue 1; enqueue 2; !dequeue nil -> 2; !dequeue nil",
+        "violated lost 2/1/1",
+    );
+    assert_durability("enqueue 1; enqueue 2; !dequeue nil -> 1", "unknown 2/1/0");
+    assert_durability("enqueue 1; ?dequeue nil; !drain nil -> []", "valid 1/0/0");
+    assert_durability("enqueue 1; enqueue 2; ?drain nil; !drain nil -> []", "unknown 2/0/0");
+    assert_durability("enqueue 1; !drain nil -> [1 7]", "violated unexpected 1/1/0");
     let sends =
         "send [[:send :k 5]] -> [[:send :k [0 5]]]; send [[:send :k 6]] -> [[:send :k [1 6]]]";
-    check(&format!("{sends}; !poll [[:poll {{:k [[0 5] [1 6]]}}]]"), "valid 2/2/0");
-    check(&format!("{sends}; !poll [[:poll {{:k [[1 6]]}}]]"), "violated lost-write 2/1/1");
-    check(&format!("{sends}; !poll [[:poll {{:k [[0 5]]}}]]"), "violated unseen 2/1/1");
-    check(sends, "unknown 2/0/0");
+    assert_durability(&format!("{sends}; !poll [[:poll {{:k [[0 5] [1 6]]}}]]"), "valid 2/2/0");
+    assert_durability(
+        &format!("{sends}; !poll [[:poll {{:k [[1 6]]}}]]"),
+        "violated lost-write 2/1/1",
+    );
+    assert_durability(&format!("{sends}; !poll [[:poll {{:k [[0 5]]}}]]"), "violated unseen 2/1/1");
+    assert_durability(sends, "unknown 2/0/0");
 }

@@ -1,14 +1,14 @@
 //! Single events: parsing JSON and EDN, printing EDN, and files of JSON events.
 
 use judge::Datum;
-use judge::recorded::{Dialect, Entry, Kind, Recording, Sniffer};
+use judge::recorded::{Dialect, JepsenEvent, JepsenEventType, Recording, Sniffer};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::shorthand::{judged, log, options_at, read};
+use super::shorthand::{expand_shorthand, judge_text, options_at_level, parse_history};
 
-fn entry(line: &str) -> Entry {
-    Entry::parse(line).expect(line).expect("not the nemesis")
+fn parse_event(line: &str) -> JepsenEvent {
+    JepsenEvent::parse(line).expect(line).expect("not the nemesis")
 }
 
 #[test]
@@ -19,11 +19,11 @@ fn json_and_edn_mean_the_same() {
     );
     let json = json!({"type": "ok", "process": 0, "f": "txn", "key": "k", "index": 3, "time": 9,
         "value": [["r", "x", null], [":append", "x", 1]], "final?": true, "after": 1, "error": {}});
-    assert_eq!(entry(&json.to_string()), entry(&format!("#jepsen.history.Op{edn}")));
-    assert_eq!(entry(&json.to_string()).edn(), edn);
-    let poll = entry(r#"{"type":"ok","f":"poll","value":[["poll",{"k":[[0,1]]}]]}"#);
-    assert_eq!(poll.edn(), r#"{:type :ok, :f :poll, :value [[:poll {"k" [[0 1]]}]]}"#);
-    assert_eq!(Entry::parse(r#"{"process":"nemesis","type":"info"}"#), Ok(None));
+    assert_eq!(parse_event(&json.to_string()), parse_event(&format!("#jepsen.history.Op{edn}")));
+    assert_eq!(parse_event(&json.to_string()).to_edn(), edn);
+    let poll = parse_event(r#"{"type":"ok","f":"poll","value":[["poll",{"k":[[0,1]]}]]}"#);
+    assert_eq!(poll.to_edn(), r#"{:type :ok, :f :poll, :value [[:poll {"k" [[0 1]]}]]}"#);
+    assert_eq!(JepsenEvent::parse(r#"{"process":"nemesis","type":"info"}"#), Ok(None));
 }
 
 #[test]
@@ -38,25 +38,27 @@ fn errors_state_the_expected_input() {
         ("hello", "not JSON or EDN"),
         ("{:type :ok :f :add} {:type :ok :f :add}", "expected one JSON object"),
     ] {
-        let error = Entry::parse(line).expect_err(line);
+        let error = JepsenEvent::parse(line).expect_err(line);
         assert!(error.contains(expected), "{line}: {error}");
     }
-    assert_eq!(entry(r#"{"type":"ok","f":"get","value":null}"#).value, Datum::Absent);
+    assert_eq!(parse_event(r#"{"type":"ok","f":"get","value":null}"#).value, Datum::Absent);
 }
 
 #[test]
 fn pushed_entries_are_named_by_their_index() {
     let mut recording = Recording::new(Dialect::Edn);
-    let events = [(Kind::Invoke, "write", 1), (Kind::Ok, "write", 1)];
-    let events = events.into_iter().chain([(Kind::Invoke, "read", 0), (Kind::Ok, "read", 2)]);
+    let events = [(JepsenEventType::Invoke, "write", 1), (JepsenEventType::Ok, "write", 1)];
+    let events = events
+        .into_iter()
+        .chain([(JepsenEventType::Invoke, "read", 0), (JepsenEventType::Ok, "read", 2)]);
     for (index, (kind, f, value)) in (10..).zip(events) {
-        let mut entry = Entry::new(kind, f);
+        let mut entry = JepsenEvent::new(kind, f);
         entry.value = Datum::Int(value);
         entry.index = Some(index);
-        recording.push(entry).expect("well formed");
+        recording.push_event(entry).expect("well formed");
     }
     let violation =
-        recording.judge(&options_at(None)).expect("a register").violation.expect("violated");
+        recording.judge(&options_at_level(None)).expect("a register").violation.expect("violated");
     assert_eq!(violation.op, json!(12));
     assert!(violation.around.iter().any(|bar| bar.failing && bar.id == "12"));
 }
@@ -64,10 +66,10 @@ fn pushed_entries_are_named_by_their_index() {
 #[test]
 fn counts_are_of_ok_operations() {
     let short = "0 do write 1; 0 do cas [1 2]; 0 invoke write 3; 0 fail write 3; 0 do read ->2";
-    let counts = judged(&log(short), &options_at(None)).counts;
+    let counts = judge_text(&expand_shorthand(short), &options_at_level(None)).counts;
     assert_eq!([counts.writes_acknowledged, counts.reads], [2, 1]);
     let short = "0 do txn [[:w :x 1] [:w :y 1]]; 0 do txn [[:r :x nil]]->[[:r :x 1]]";
-    let counts = judged(&log(short), &options_at(None)).counts;
+    let counts = judge_text(&expand_shorthand(short), &options_at_level(None)).counts;
     assert_eq!([counts.writes_acknowledged, counts.reads], [1, 1]);
 }
 
@@ -79,17 +81,17 @@ fn json_events_are_read_in_any_layout() {
     ]);
     let lines = format!("{}\n{}\n", events[0], events[1]);
     for text in [events.to_string(), format!("{events:#}"), lines] {
-        let recording = read(&text).expect(&text);
-        assert!(recording.whole() && recording.closed() == text.starts_with('['), "{text}");
-        assert_eq!(judged(&text, &options_at(None)).verdict, "linearizable", "{text}");
+        let recording = parse_history(&text).expect(&text);
+        assert!(recording.is_complete() && recording.closed() == text.starts_with('['), "{text}");
+        assert_eq!(judge_text(&text, &options_at_level(None)).verdict, "linearizable", "{text}");
     }
-    assert!(!read(&format!("[{}", events[0])).expect("a prefix").whole());
-    assert!(read(&format!("[{}, 7]", events[0])).is_err());
+    assert!(!parse_history(&format!("[{}", events[0])).expect("a prefix").is_complete());
+    assert!(parse_history(&format!("[{}, 7]", events[0])).is_err());
     let history = json!({"id": 1, "init": {"type": 1}, "ops": [{"f": "read"}]});
-    assert_eq!(Sniffer::default().line(&history.to_string()), Some(Dialect::Jsonl));
+    assert_eq!(Sniffer::default().feed_line(&history.to_string()), Some(Dialect::Jsonl));
 }
 
-fn json_value() -> impl Strategy<Value = Value> {
+fn arb_json_value() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -108,25 +110,25 @@ fn json_value() -> impl Strategy<Value = Value> {
 proptest! {
     #[test]
     fn printed_entries_read_back(
-        value in json_value(),
-        key in json_value(),
+        value in arb_json_value(),
+        key in arb_json_value(),
         process in "-?[0-9]{1,2}|(?s).{0,4}",
         f in "txn|poll|read|(?s).{0,4}",
         time in any::<u64>(),
     ) {
         let json =
             json!({"type": "ok", "process": process, "f": f, "key": key, "value": value, "time": time});
-        let parsed = entry(&json.to_string());
-        prop_assert!(!parsed.edn().contains(char::is_control));
-        prop_assert_eq!(entry(&parsed.edn()), parsed);
+        let parsed = parse_event(&json.to_string());
+        prop_assert!(!parsed.to_edn().contains(char::is_control));
+        prop_assert_eq!(parse_event(&parsed.to_edn()), parsed);
     }
 
     #[test]
     fn parsers_never_panic(
         line in r##"\{?([\[\]{}:,#\\" é1]|"type":"ok"|"f":"txn"|:type :ok|:f :txn|:value ){0,12}\}?"##,
     ) {
-        let _ = Entry::parse(&line);
-        let _ = Sniffer::default().line(&line);
+        let _ = JepsenEvent::parse(&line);
+        let _ = Sniffer::default().feed_line(&line);
         let _ = Recording::new(Dialect::Json).line(&line);
     }
 }

@@ -2,36 +2,46 @@
 
 use judge::recorded::{Consistency, Line, line};
 
-use super::shorthand::{judged, log, options_at, read, verdict_summary};
+use super::shorthand::{
+    expand_shorthand, judge_text, options_at_level, parse_history, verdict_summary,
+};
 
 #[test]
 fn a_history_in_which_nothing_succeeded_is_unknown() {
-    let text = log("0 invoke write 1; 0 info write 1; 1 invoke read; 1 fail read");
-    let report = judged(&text, &options_at(None));
+    let text = expand_shorthand("0 invoke write 1; 0 info write 1; 1 invoke read; 1 fail read");
+    let report = judge_text(&text, &options_at_level(None));
     assert_eq!(report.verdict, "unknown");
     assert!(report.notes[0].contains("no operation succeeded"));
-    assert!(read(&text).expect("a log").watch(&options_at(None)).expect("a register").is_none());
+    assert!(
+        parse_history(&text)
+            .expect("a log")
+            .watch(&options_at_level(None))
+            .expect("a register")
+            .is_none()
+    );
     assert_eq!(
-        verdict_summary("0 do assign [:k]; 0 invoke poll [[:poll]]", &options_at(None)),
+        verdict_summary("0 do assign [:k]; 0 invoke poll [[:poll]]", &options_at_level(None)),
         "kafka unknown"
     );
     let jsonl =
         r#"{"id":1,"model":"log","ops":[{"id":1,"f":"append","in":[1],"call":1,"status":"fail"}]}"#;
-    let Ok(Line::Judged(_, report)) = line(jsonl, &options_at(None)) else { panic!("not judged") };
-    assert_eq!((report.model.word(), report.verdict), ("log", "unknown"));
+    let Ok(Line::Judged(_, report)) = line(jsonl, &options_at_level(None)) else {
+        panic!("not judged")
+    };
+    assert_eq!((report.model.as_str(), report.verdict), ("log", "unknown"));
 }
 
 #[test]
 fn real_time_orders_blind_writes() {
-    let strict = options_at(Some(Consistency::Linearizable));
+    let strict = options_at_level(Some(Consistency::Linearizable));
     let stale = "0 do txn [[:w :x 1]]; 0 do txn [[:w :x 2]]; 0 do txn [[:r :x 1]]";
     assert_eq!(verdict_summary(stale, &strict), "rw-register violated G-single-realtime");
-    assert_eq!(verdict_summary(stale, &options_at(None)), "rw-register valid");
+    assert_eq!(verdict_summary(stale, &options_at_level(None)), "rw-register valid");
     let concurrent = "0 invoke txn [[:w :x 1]]; 1 do txn [[:w :x 2]]; 0 ok txn [[:w :x 1]]";
     let reads = |first, second| {
         let short =
             format!("{concurrent}; 2 do txn [[:r :x {first}]]; 2 do txn [[:r :x {second}]]");
-        judged(&log(&short), &strict).verdict
+        judge_text(&expand_shorthand(&short), &strict).verdict
     };
     assert_eq!([reads(1, 1), reads(2, 2), reads(1, 2)], ["valid", "valid", "violated"]);
 }
@@ -44,7 +54,7 @@ fn a_missed_append_is_found_although_no_read_shows_it() {
     let missed = "0 do txn [[:append :x 0]]; 0 do txn [[:r :x nil]]";
     let crowded = format!("{}{missed}; {}0 do txn [[:r :y nil]]", slow("invoke"), slow("ok"));
     for short in [missed, &crowded] {
-        let strict = options_at(Some(Consistency::Linearizable));
+        let strict = options_at_level(Some(Consistency::Linearizable));
         assert_eq!(verdict_summary(short, &strict), "list-append violated G-single-realtime");
     }
 }
@@ -52,7 +62,7 @@ fn a_missed_append_is_found_although_no_read_shows_it() {
 #[test]
 fn duplicate_set_element_is_a_violation() {
     assert_eq!(
-        verdict_summary("0 do add 1; 1 do read ->[1 1]", &options_at(None)),
+        verdict_summary("0 do add 1; 1 do read ->[1 1]", &options_at_level(None)),
         "set violated duplicate"
     );
 }
@@ -62,7 +72,7 @@ fn a_poll_goes_back_only_after_reassignment() {
     let poll = "1 do poll [[:poll]]->[[:poll {:k [[0 5]]}]]";
     let verdict = |between: &str| {
         let send = "0 do send [[:send :k 5]]->[[:send :k [0 5]]]";
-        verdict_summary(&format!("{send}; {poll}; {between}{poll}"), &options_at(None))
+        verdict_summary(&format!("{send}; {poll}; {between}{poll}"), &options_at_level(None))
     };
     let failed_poll = "1 invoke poll [[:poll]]; 1 fail poll; ";
     for between in ["", failed_poll, "1 invoke assign [:k]; 1 fail assign; "] {
@@ -79,7 +89,10 @@ fn workload_without_a_model_is_rejected() {
         &format!("{balances}; 0 do transfer {{:from 0, :to 1, :amount 2}}"),
         "0 do add 1; 0 do read ->1; 0 invoke reset; 0 fail reset",
     ] {
-        let error = read(&log(short)).expect("a log").judge(&options_at(None)).expect_err(short);
+        let error = parse_history(&expand_shorthand(short))
+            .expect("a log")
+            .judge(&options_at_level(None))
+            .expect_err(short);
         assert!(error.contains("no model for this workload"), "{error}");
     }
 }

@@ -4,7 +4,9 @@
 
 use judge::recorded::{Consistency, Model, Options, value};
 
-use super::shorthand::{judged, log, options_at, read, verdict_summary};
+use super::shorthand::{
+    expand_shorthand, judge_text, options_at_level, parse_history, verdict_summary,
+};
 
 fn assert_verdicts(options: &Options, cases: &[(&str, &str)]) {
     for (short, expected) in cases {
@@ -55,10 +57,10 @@ fn options_flip_verdicts() {
     assert_eq!(verdicts("0 do write 1; 0 do read", |o| o.nil_reads_any = true), [true, false]);
     assert_eq!(verdicts("0 do read ->0", |o| o.init = value("0").ok()), [true, false]);
     assert_eq!(verdicts("0 do read ->0", |o| o.model = Some(Model::Counter)), [true, false]);
-    let register = read(&log("0 do write 1")).unwrap();
+    let register = parse_history(&expand_shorthand("0 do write 1")).unwrap();
     assert!(
         register
-            .judge(&options_at(Some(Consistency::Eventual)))
+            .judge(&options_at_level(Some(Consistency::Eventual)))
             .unwrap_err()
             .contains("does not support the consistency level")
     );
@@ -86,12 +88,12 @@ fn sets_counters_and_queues() {
     ];
     assert_verdicts(&Options::default(), &cases);
     assert_verdicts(
-        &options_at(Some(Consistency::Linearizable)),
+        &options_at_level(Some(Consistency::Linearizable)),
         &[(stale, "set violated stale"), (back, "counter violated")],
     );
     let late = "0 do add 2; 1 do read ->0; 1 do read ->2";
     assert_verdicts(
-        &options_at(Some(Consistency::Eventual)),
+        &options_at_level(Some(Consistency::Eventual)),
         &[(swapped, "queue valid"), (late, "counter valid")],
     );
 }
@@ -104,7 +106,7 @@ fn maelstrom_counters_check_only_final_reads() {
     };
     for (found, verdict) in [(2, "valid"), (1, "violated")] {
         let text = op("add", 2, false) + &op("read", 0, false) + &op("read", found, true);
-        assert_eq!(judged(&text, &Options::default()).verdict, verdict);
+        assert_eq!(judge_text(&text, &Options::default()).verdict, verdict);
     }
 }
 
@@ -130,9 +132,9 @@ fn growing_history_reports_only_permanent_violations() {
         "0 do send [[:send 1 5]]->[[:send 1 [0 5]]]; 1 do poll [[:poll]]->[[:poll {1 [[0 5]]}]]",
         "0 do txn [[:r 1 nil]]->[[:r 1 [1]]]; 1 do txn [[:append 1 1]]",
     ] {
-        let text = log(short);
+        let text = expand_shorthand(short);
         let mut lines = text.split_inclusive('\n');
-        let mut recording = read(lines.next().unwrap()).unwrap();
+        let mut recording = parse_history(lines.next().unwrap()).unwrap();
         for line in lines {
             recording.line(line).unwrap();
             assert!(recording.watch(&Options::default()).unwrap().is_none(), "{short}: {line}");
@@ -143,11 +145,11 @@ fn growing_history_reports_only_permanent_violations() {
 
 #[test]
 fn watching_costs_less_than_three_full_checks() {
-    let mut recording = read(&log("0 do write 0")).unwrap();
+    let mut recording = parse_history(&expand_shorthand("0 do write 0")).unwrap();
     let mut work = 0;
-    for line in log(&["0 do write 1"; 2_000].join(";")).split_inclusive('\n') {
+    for line in expand_shorthand(&["0 do write 1"; 2_000].join(";")).split_inclusive('\n') {
         recording.line(line).unwrap();
-        if recording.due() {
+        if recording.is_watch_due() {
             work += recording.events();
             assert!(recording.watch(&Options::default()).unwrap().is_none());
         }
@@ -162,14 +164,14 @@ fn indeterminate_dequeue_explains_one_missing_value() {
     let one = gone("0 do enqueue 1");
     let two = gone("0 do enqueue 1; 0 do enqueue 2");
     assert_verdicts(
-        &options_at(Some(Consistency::Eventual)),
+        &options_at_level(Some(Consistency::Eventual)),
         &[(&one, "queue valid"), (&two, "queue violated lost")],
     );
 }
 
 #[test]
 fn write_with_misspelt_value_field_is_rejected() {
-    let why = read("{:process 0, :type :invoke, :f :write, :val 1}\n").err();
+    let why = parse_history("{:process 0, :type :invoke, :f :write, :val 1}\n").err();
     assert_eq!(
         why.as_deref(),
         Some("a `write` without `:value`; its invocation needs one that is not nil")

@@ -4,24 +4,27 @@
 
 use judge::recorded::{Consistency, Model};
 
-use super::random::{Lcg, Request, Spec, State, edn_list, has_valid_order, history, last};
-use super::shorthand::{judged, options_at, read};
+use super::random::{
+    Lcg, ObjectState, OpRequest, SequentialSpec, edn_list, generate_history, has_valid_order,
+    last_value_edn,
+};
+use super::shorthand::{judge_text, options_at_level, parse_history};
 
-fn read_or_write(
+fn random_read_or_write(
     rng: &mut Lcg,
     read_op: &'static str,
     write_op: &'static str,
     value: u64,
-) -> Request {
+) -> OpRequest {
     match rng.below(2) {
-        0 => Request(read_op, "nil".to_string(), Vec::new()),
-        _ => Request(write_op, value.to_string(), vec![value]),
+        0 => OpRequest(read_op, "nil".to_string(), Vec::new()),
+        _ => OpRequest(write_op, value.to_string(), vec![value]),
     }
 }
 
 fn apply_to_collection(
-    state: &mut State,
-    request: &Request,
+    state: &mut ObjectState,
+    request: &OpRequest,
     read_state: fn(&mut Vec<u64>) -> String,
 ) -> Option<String> {
     let all = state.entry(0).or_default();
@@ -29,56 +32,60 @@ fn apply_to_collection(
     Some(if request.2.is_empty() { read_state(all) } else { request.1.clone() })
 }
 
-const SET: Spec = Spec {
-    generate: |dice, fresh| read_or_write(dice, "read", "add", fresh),
-    apply: |state, ask| {
+const SET_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| random_read_or_write(dice, "read", "add", fresh),
+    apply_request: |state, ask| {
         apply_to_collection(state, ask, |all| edn_list(std::collections::BTreeSet::from_iter(all)))
     },
 };
-const COUNTER: Spec = Spec {
-    generate: |dice, fresh| read_or_write(dice, "read", "add", fresh % 3),
-    apply: |state, ask| apply_to_collection(state, ask, |all| all.iter().sum::<u64>().to_string()),
+const COUNTER_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| random_read_or_write(dice, "read", "add", fresh % 3),
+    apply_request: |state, ask| {
+        apply_to_collection(state, ask, |all| all.iter().sum::<u64>().to_string())
+    },
 };
-const QUEUE: Spec = Spec {
-    generate: |dice, fresh| read_or_write(dice, "dequeue", "enqueue", fresh),
-    apply: |state, ask| {
+const QUEUE_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| random_read_or_write(dice, "dequeue", "enqueue", fresh),
+    apply_request: |state, ask| {
         apply_to_collection(state, ask, |all| {
             if all.is_empty() { "nil".into() } else { all.remove(0).to_string() }
         })
     },
 };
-const REPEATING: Spec =
-    Spec { generate: |dice, fresh| read_or_write(dice, "dequeue", "enqueue", fresh % 3), ..QUEUE };
-const MUTEX: Spec = Spec {
-    generate: |dice, _| read_or_write(dice, "release", "acquire", 1),
-    apply: |state, ask| {
+const REPEATING_QUEUE_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| random_read_or_write(dice, "dequeue", "enqueue", fresh % 3),
+    ..QUEUE_SPEC
+};
+const MUTEX_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, _| random_read_or_write(dice, "release", "acquire", 1),
+    apply_request: |state, ask| {
         let before = state.insert(0, ask.2.clone()).unwrap_or_default();
         (before != ask.2).then(|| ask.1.clone())
     },
 };
-const REGISTERS: Spec = Spec {
-    generate: |dice, fresh| {
+const MULTI_REGISTER_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| {
         let from = dice.below(2);
         let to = dice.below(2);
-        Request(
+        OpRequest(
             "txn",
             format!("[[:read {from} nil] [:write {to} {}]]", fresh % 4),
             vec![from, to, fresh % 4],
         )
     },
-    apply: |state, Request(.., n)| {
-        let found = last(state, n[0]);
+    apply_request: |state, OpRequest(.., n)| {
+        let found = last_value_edn(state, n[0]);
         state.insert(n[1], vec![n[2]]);
         Some(format!("[[:read {} {found}] [:write {} {}]]", n[0], n[1], n[2]))
     },
 };
-const RANGES: Spec = Spec {
-    generate: |dice, fresh| match (dice.below(4), dice.below(3)) {
-        (0, key) => Request("delete", format!("[{key} nil]"), vec![key]),
-        (1, key) => Request("range", edn_list([key, key + 2]), vec![key, key + 2]),
-        (_, key) => Request("put", edn_list([key, fresh]), vec![key, fresh]),
+const RANGE_KV_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| match (dice.below(4), dice.below(3)) {
+        (0, key) => OpRequest("delete", format!("[{key} nil]"), vec![key]),
+        (1, key) => OpRequest("range", edn_list([key, key + 2]), vec![key, key + 2]),
+        (_, key) => OpRequest("put", edn_list([key, fresh]), vec![key, fresh]),
     },
-    apply: |state, Request(f, text, n)| {
+    apply_request: |state, OpRequest(f, text, n)| {
         match *f {
             "delete" => state.remove(&n[0]),
             "put" => state.insert(n[0], vec![n[1]]),
@@ -88,34 +95,34 @@ const RANGES: Spec = Spec {
     },
 };
 
-const ALL: [(Model, Spec); 7] = [
-    (Model::Set, SET),
-    (Model::Counter, COUNTER),
-    (Model::Queue, QUEUE),
-    (Model::Queue, REPEATING),
-    (Model::Mutex, MUTEX),
-    (Model::MultiRegister, REGISTERS),
-    (Model::Kv, RANGES),
+const MODEL_SPECS: [(Model, SequentialSpec); 7] = [
+    (Model::Set, SET_SPEC),
+    (Model::Counter, COUNTER_SPEC),
+    (Model::Queue, QUEUE_SPEC),
+    (Model::Queue, REPEATING_QUEUE_SPEC),
+    (Model::Mutex, MUTEX_SPEC),
+    (Model::MultiRegister, MULTI_REGISTER_SPEC),
+    (Model::Kv, RANGE_KV_SPEC),
 ];
 
 #[test]
 fn verdicts_match_brute_force() {
-    for (model, object) in ALL {
-        let mut options = options_at(Some(Consistency::Linearizable));
+    for (model, object) in MODEL_SPECS {
+        let mut options = options_at_level(Some(Consistency::Linearizable));
         options.model = Some(model);
         let mut bad = 0;
         for seed in 0..1_000 {
-            let (text, ops) = history(object, seed, (8, 3), true);
+            let (text, ops) = generate_history(object, seed, (8, 3), true);
             let good =
-                has_valid_order(object, &State::new(), &ops.iter().collect::<Vec<_>>(), true);
-            let report = judged(&text, &options);
+                has_valid_order(object, &ObjectState::new(), &ops.iter().collect::<Vec<_>>(), true);
+            let report = judge_text(&text, &options);
             let passed = if text.contains(":ok") { "linearizable" } else { "unknown" };
             assert_eq!(report.verdict, if good { passed } else { "violated" }, "{text}");
             let Some(violation) = report.violation else { continue };
             bad += 1;
             let is_violated = |events: usize| {
                 let head: String = text.split_inclusive('\n').take(events).collect();
-                read(&head).unwrap().watch(&options).unwrap().is_some()
+                parse_history(&head).unwrap().watch(&options).unwrap().is_some()
             };
             assert!(
                 is_violated(violation.prefix_events) && !is_violated(violation.prefix_events - 1),
@@ -128,14 +135,18 @@ fn verdicts_match_brute_force() {
 
 #[test]
 fn long_valid_histories_pass() {
-    for (i, (model, object)) in ALL.into_iter().enumerate() {
+    for (i, (model, object)) in MODEL_SPECS.into_iter().enumerate() {
         // With repeated values, dequeues do not determine the order of enqueues, so that history is
         // shorter.
-        let (text, _) = history(object, 1, (if i == 3 { 60 } else { 1_000 }, 5), false);
+        let (text, _) = generate_history(object, 1, (if i == 3 { 60 } else { 1_000 }, 5), false);
         for level in [None, Some(Consistency::Linearizable)] {
-            let mut options = options_at(level);
+            let mut options = options_at_level(level);
             options.model = Some(model);
-            assert_eq!(judged(&text, &options).ruling, judge::Ruling::Linearizable, "{model:?}");
+            assert_eq!(
+                judge_text(&text, &options).ruling,
+                judge::Ruling::Linearizable,
+                "{model:?}"
+            );
         }
     }
 }

@@ -2,9 +2,9 @@
 //! for durability, and long chains are decided within a small budget.
 
 use judge::Datum;
-use judge::recorded::{Consistency, Dialect, Entry, Kind, Recording, Report};
+use judge::recorded::{Consistency, Dialect, JepsenEvent, JepsenEventType, Recording, Report};
 
-use super::shorthand::options_at;
+use super::shorthand::options_at_level;
 
 /// A seeded generator (splitmix64).
 struct Rng(u64);
@@ -20,80 +20,89 @@ impl Rng {
 
 /// An operation on one key. The value 0 stands for nil.
 #[derive(Clone, Copy, Debug)]
-enum Action {
+enum KvAction {
     Get(usize),
     Put(usize),
     Cas(usize, usize, bool),
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Op {
-    action: Action,
+struct KvOp {
+    action: KvAction,
     call: usize,
     ret: usize,
-    end: Kind,
-    after: Option<usize>,
+    completion_type: JepsenEventType,
+    predecessor: Option<usize>,
     is_final: bool,
 }
 
-fn datum(value: usize) -> Datum {
+fn int_or_nil(value: usize) -> Datum {
     if value == 0 { Datum::Absent } else { Datum::Int(value as i64) }
 }
 
-fn judge(ops: &[Op], level: Option<Consistency>, budget: u64) -> Report {
+fn judge_ops(ops: &[KvOp], level: Option<Consistency>, budget: u64) -> Report {
     let mut events = Vec::new();
     for (i, op) in ops.iter().enumerate() {
         let (f, input, output) = match op.action {
-            Action::Get(value) => ("get", Datum::Absent, datum(value)),
-            Action::Put(0) => ("delete", Datum::Absent, Datum::Absent),
-            Action::Put(value) => ("put", datum(value), datum(value)),
-            Action::Cas(old, new, done) => {
-                ("cas", Datum::List(vec![datum(old), datum(new)]), Datum::Bool(done))
+            KvAction::Get(value) => ("get", Datum::Absent, int_or_nil(value)),
+            KvAction::Put(0) => ("delete", Datum::Absent, Datum::Absent),
+            KvAction::Put(value) => ("put", int_or_nil(value), int_or_nil(value)),
+            KvAction::Cas(old, new, done) => {
+                ("cas", Datum::List(vec![int_or_nil(old), int_or_nil(new)]), Datum::Bool(done))
             }
         };
-        for (time, kind, value) in [(op.call, Kind::Invoke, input), (op.ret, op.end, output)] {
-            let mut entry = Entry::new(kind, f);
+        for (time, kind, value) in
+            [(op.call, JepsenEventType::Invoke, input), (op.ret, op.completion_type, output)]
+        {
+            let mut entry = JepsenEvent::new(kind, f);
             entry.process = Some(i.to_string());
             entry.key = Some(Datum::Int(0));
             entry.value = value;
             entry.is_final = op.is_final;
-            entry.index = (kind == Kind::Invoke).then_some(i as i64);
-            entry.after = op.after.map(|after| after as i64);
-            events.push(((time, kind != Kind::Invoke, i), entry));
+            entry.index = (kind == JepsenEventType::Invoke).then_some(i as i64);
+            entry.after_index = op.predecessor.map(|after| after as i64);
+            events.push(((time, kind != JepsenEventType::Invoke, i), entry));
         }
     }
     events.sort_by_key(|(position, _)| *position);
     let mut recording = Recording::new(Dialect::Edn);
-    events.into_iter().for_each(|(_, entry)| recording.push(entry).expect("well formed"));
-    let mut options = options_at(level);
+    events.into_iter().for_each(|(_, entry)| recording.push_event(entry).expect("well formed"));
+    let mut options = options_at_level(level);
     options.budget = budget;
     recording.judge(&options).expect("a kv history")
 }
 
-fn small(seed: u64) -> Vec<Op> {
+fn small_random_history(seed: u64) -> Vec<KvOp> {
     let mut rng = Rng(seed);
     let values = 2 + rng.below(4);
-    let mut ops: Vec<Op> = Vec::new();
+    let mut ops: Vec<KvOp> = Vec::new();
     for i in 0..2 + rng.below(7) {
         let action = match rng.below(7) {
-            0..3 => Action::Put(rng.below(values)),
-            3..6 => Action::Get(rng.below(values)),
-            _ => Action::Cas(rng.below(values), rng.below(values), rng.below(3) > 0),
+            0..3 => KvAction::Put(rng.below(values)),
+            3..6 => KvAction::Get(rng.below(values)),
+            _ => KvAction::Cas(rng.below(values), rng.below(values), rng.below(3) > 0),
         };
         let ret = 3 + i;
         let call = if rng.below(2) == 0 { 0 } else { rng.below(ret + 1) };
-        let end = [Kind::Info, Kind::Fail].get(rng.below(10)).copied().unwrap_or(Kind::Ok);
-        let after = i.checked_sub(1 + rng.below(3)).filter(|after| ops[*after].end == Kind::Ok);
-        let is_final = matches!(action, Action::Get(_)) && rng.below(3) > 0;
-        ops.push(Op { action, call, ret, end, after, is_final });
+        let completion_type = [JepsenEventType::Info, JepsenEventType::Fail]
+            .get(rng.below(10))
+            .copied()
+            .unwrap_or(JepsenEventType::Ok);
+        let predecessor = i
+            .checked_sub(1 + rng.below(3))
+            .filter(|after| ops[*after].completion_type == JepsenEventType::Ok);
+        let is_final = matches!(action, KvAction::Get(_)) && rng.below(3) > 0;
+        ops.push(KvOp { action, call, ret, completion_type, predecessor, is_final });
     }
     ops
 }
 
 /// `[a][b]`: whether `a` definitely precedes `b`.
-fn closure(ops: &[Op]) -> Vec<Vec<bool>> {
-    let edge =
-        |a: usize, b: &Op| ops[a].end == Kind::Ok && ops[a].ret < b.call || b.after == Some(a);
+fn precedence_closure(ops: &[KvOp]) -> Vec<Vec<bool>> {
+    let edge = |a: usize, b: &KvOp| {
+        ops[a].completion_type == JepsenEventType::Ok && ops[a].ret < b.call
+            || b.predecessor == Some(a)
+    };
     let mut before: Vec<Vec<bool>> =
         (0..ops.len()).map(|a| ops.iter().map(|b| edge(a, b)).collect()).collect();
     for via in 0..ops.len() {
@@ -106,100 +115,131 @@ fn closure(ops: &[Op]) -> Vec<Vec<bool>> {
     before
 }
 
-fn linearizable(ops: &[Op], before: &[Vec<bool>], done: u32, value: usize) -> bool {
-    let left = || (0..ops.len()).filter(|i| done & 1 << i == 0 && ops[*i].end != Kind::Fail);
-    left().all(|i| ops[i].end == Kind::Info)
+fn brute_force_linearizable(ops: &[KvOp], before: &[Vec<bool>], done: u32, value: usize) -> bool {
+    let left = || {
+        (0..ops.len())
+            .filter(|i| done & 1 << i == 0 && ops[*i].completion_type != JepsenEventType::Fail)
+    };
+    left().all(|i| ops[i].completion_type == JepsenEventType::Info)
         || left().filter(|i| left().all(|other| !before[other][*i])).any(|i| {
             let next = match ops[i].action {
-                Action::Get(found) => (found == value).then_some(value),
-                Action::Put(new) => Some(new),
-                Action::Cas(old, _, false) if ops[i].end == Kind::Ok => {
+                KvAction::Get(found) => (found == value).then_some(value),
+                KvAction::Put(new) => Some(new),
+                KvAction::Cas(old, _, false) if ops[i].completion_type == JepsenEventType::Ok => {
                     (old != value).then_some(value)
                 }
-                Action::Cas(old, new, _) => (old == value).then_some(new),
+                KvAction::Cas(old, new, _) => (old == value).then_some(new),
             };
-            next.is_some_and(|next| linearizable(ops, before, done | 1 << i, next))
+            next.is_some_and(|next| brute_force_linearizable(ops, before, done | 1 << i, next))
         })
 }
 
-fn durable(ops: &[Op], before: &[Vec<bool>]) -> bool {
-    let written = |i: usize| match (ops[i].action, ops[i].end) {
-        (Action::Get(_), _) | (_, Kind::Fail) | (Action::Cas(_, _, false), Kind::Ok) => None,
-        (Action::Put(value) | Action::Cas(_, value, _), _) => Some(value),
+fn brute_force_durable(ops: &[KvOp], before: &[Vec<bool>]) -> bool {
+    let written = |i: usize| match (ops[i].action, ops[i].completion_type) {
+        (KvAction::Get(_), _)
+        | (_, JepsenEventType::Fail)
+        | (KvAction::Cas(_, _, false), JepsenEventType::Ok) => None,
+        (KvAction::Put(value) | KvAction::Cas(_, value, _), _) => Some(value),
     };
     let all = || 0..ops.len();
-    all().filter(|read| ops[*read].is_final && ops[*read].end == Kind::Ok).all(|read| {
-        let Action::Get(found) = ops[read].action else { return true };
-        let owed = || all().filter(|write| written(*write).is_some() && before[*write][read]);
-        let current = |write: usize| !owed().any(|later| before[write][later]);
-        found == 0 && owed().count() == 0
-            || all()
-                .any(|w| written(w) == Some(found) && ops[w].call <= ops[read].ret && current(w))
-    })
+    all()
+        .filter(|read| ops[*read].is_final && ops[*read].completion_type == JepsenEventType::Ok)
+        .all(|read| {
+            let KvAction::Get(found) = ops[read].action else { return true };
+            let owed = || all().filter(|write| written(*write).is_some() && before[*write][read]);
+            let current = |write: usize| !owed().any(|later| before[write][later]);
+            found == 0 && owed().count() == 0
+                || all().any(|w| {
+                    written(w) == Some(found) && ops[w].call <= ops[read].ret && current(w)
+                })
+        })
 }
 
 #[test]
 fn verdicts_equal_those_of_brute_force() {
     let mut decided_by_edges = 0;
     for seed in 0..30_000 {
-        let ops = small(seed);
-        let before = closure(&ops);
-        let expected = linearizable(&ops, &before, 0, 0);
-        let violation = judge(&ops, None, judge::BUDGET).violation;
+        let ops = small_random_history(seed);
+        let before = precedence_closure(&ops);
+        let expected = brute_force_linearizable(&ops, &before, 0, 0);
+        let violation = judge_ops(&ops, None, judge::BUDGET).violation;
         assert_eq!(violation.is_none(), expected, "seed {seed}: {ops:#?}");
-        let report = judge(&ops, Some(Consistency::Durable), 1);
-        assert_eq!(report.violation.is_none(), durable(&ops, &before), "seed {seed}: {ops:#?}");
+        let report = judge_ops(&ops, Some(Consistency::Durable), 1);
+        assert_eq!(
+            report.violation.is_none(),
+            brute_force_durable(&ops, &before),
+            "seed {seed}: {ops:#?}"
+        );
         assert!(report.violation.is_none() || !expected, "seed {seed}: linearizable, not durable");
-        let free: Vec<Op> = ops.iter().map(|op| Op { after: None, ..*op }).collect();
-        decided_by_edges += usize::from(linearizable(&free, &closure(&free), 0, 0) != expected);
+        let free: Vec<KvOp> = ops.iter().map(|op| KvOp { predecessor: None, ..*op }).collect();
+        decided_by_edges += usize::from(
+            brute_force_linearizable(&free, &precedence_closure(&free), 0, 0) != expected,
+        );
     }
     assert!(decided_by_edges > 1_000, "{decided_by_edges}");
 }
 
 #[test]
 fn an_unusable_edge_is_ignored() {
-    let put =
-        Op { action: Action::Put(1), call: 0, ret: 2, end: Kind::Ok, after: None, is_final: false };
-    let get = Op { action: Action::Get(0), ret: 3, after: Some(0), ..put };
-    let verdict = |ops: [Op; 2]| judge(&ops, None, judge::BUDGET).verdict;
+    let put = KvOp {
+        action: KvAction::Put(1),
+        call: 0,
+        ret: 2,
+        completion_type: JepsenEventType::Ok,
+        predecessor: None,
+        is_final: false,
+    };
+    let get = KvOp { action: KvAction::Get(0), ret: 3, predecessor: Some(0), ..put };
+    let verdict = |ops: [KvOp; 2]| judge_ops(&ops, None, judge::BUDGET).verdict;
     assert_eq!(verdict([put, get]), "violated");
-    assert_eq!(verdict([put, Op { after: Some(9), ..get }]), "linearizable");
-    assert_eq!(verdict([put, Op { after: Some(1), ..get }]), "linearizable");
-    assert_eq!(verdict([Op { ret: 4, after: Some(1), ..put }, get]), "linearizable");
-    assert_eq!(verdict([Op { end: Kind::Info, ..put }, get]), "linearizable");
+    assert_eq!(verdict([put, KvOp { predecessor: Some(9), ..get }]), "linearizable");
+    assert_eq!(verdict([put, KvOp { predecessor: Some(1), ..get }]), "linearizable");
+    assert_eq!(verdict([KvOp { ret: 4, predecessor: Some(1), ..put }, get]), "linearizable");
+    assert_eq!(
+        verdict([KvOp { completion_type: JepsenEventType::Info, ..put }, get]),
+        "linearizable"
+    );
 }
 
 /// A valid history of chains that are all invoked at time 0, then a final read. With `buffered`, the first
 /// chain completes at the end. With `mixed`, there are compare-and-sets, deletes and timeouts too.
-fn chains(count: usize, total: usize, buffered: bool, mixed: bool) -> Vec<Op> {
+fn chained_history(count: usize, total: usize, buffered: bool, mixed: bool) -> Vec<KvOp> {
     let mut rng = Rng(7);
     let mut last = vec![None; count];
     let mut value = 0;
-    let mut ops: Vec<Op> = Vec::new();
+    let mut ops: Vec<KvOp> = Vec::new();
     for i in 0..total {
         let chain = rng.below(count);
         let action = match rng.below(20) {
-            0 if mixed => Action::Put(0),
-            1..4 if mixed => Action::Cas(value, i + 1, true),
-            4 if mixed => Action::Cas(value + total, i + 1, false),
-            0..10 => Action::Put(i + 1),
-            _ => Action::Get(value),
+            0 if mixed => KvAction::Put(0),
+            1..4 if mixed => KvAction::Cas(value, i + 1, true),
+            4 if mixed => KvAction::Cas(value + total, i + 1, false),
+            0..10 => KvAction::Put(i + 1),
+            _ => KvAction::Get(value),
         };
-        if let Action::Put(new) | Action::Cas(_, new, true) = action {
+        if let KvAction::Put(new) | KvAction::Cas(_, new, true) = action {
             value = new;
         }
         let delay = if buffered && chain == 0 { 2 * total } else { 2 * chain };
-        let end = if mixed && rng.below(50) == 0 { Kind::Info } else { Kind::Ok };
-        ops.push(Op { action, call: 0, ret: i + delay, end, after: last[chain], is_final: false });
-        last[chain] = if end == Kind::Ok { Some(i) } else { last[chain] };
+        let completion_type =
+            if mixed && rng.below(50) == 0 { JepsenEventType::Info } else { JepsenEventType::Ok };
+        ops.push(KvOp {
+            action,
+            call: 0,
+            ret: i + delay,
+            completion_type,
+            predecessor: last[chain],
+            is_final: false,
+        });
+        last[chain] = if completion_type == JepsenEventType::Ok { Some(i) } else { last[chain] };
     }
     let call = 4 * total;
-    ops.push(Op {
-        action: Action::Get(value),
+    ops.push(KvOp {
+        action: KvAction::Get(value),
         call,
         ret: call,
-        end: Kind::Ok,
-        after: None,
+        completion_type: JepsenEventType::Ok,
+        predecessor: None,
         is_final: true,
     });
     ops
@@ -207,13 +247,13 @@ fn chains(count: usize, total: usize, buffered: bool, mixed: bool) -> Vec<Op> {
 
 #[test]
 fn long_chains_are_decided_within_a_small_budget() {
-    const BUDGET: u64 = 20_000_000;
+    const SEARCH_BUDGET: u64 = 20_000_000;
     let mut wrong = Vec::new();
     for (count, total, buffered) in [(1, 10_000, false), (4, 2_000, false), (4, 2_000, true)] {
         for mixed in [false, true] {
-            let ops = chains(count, total, buffered, mixed);
-            let mut expect = |what: &str, ops: &[Op], level, expected: &str| {
-                let verdict = judge(ops, level, BUDGET).verdict;
+            let ops = chained_history(count, total, buffered, mixed);
+            let mut expect = |what: &str, ops: &[KvOp], level, expected: &str| {
+                let verdict = judge_ops(ops, level, SEARCH_BUDGET).verdict;
                 if verdict != expected {
                     wrong.push(format!("{count} {buffered} {mixed} {what}: {verdict}"));
                 }
@@ -221,12 +261,16 @@ fn long_chains_are_decided_within_a_small_budget() {
             expect("valid", &ops, None, "linearizable");
             expect("valid", &ops, Some(Consistency::Durable), "valid");
             let old = ops[total / 4..].iter().find_map(|op| match op.action {
-                Action::Put(value @ 1..) if op.end == Kind::Ok => Some(value),
+                KvAction::Put(value @ 1..) if op.completion_type == JepsenEventType::Ok => {
+                    Some(value)
+                }
                 _ => None,
             });
-            let stale = Action::Get(old.expect("a put"));
-            let is_get =
-                |i: &usize| matches!(ops[*i].action, Action::Get(_)) && ops[*i].end == Kind::Ok;
+            let stale = KvAction::Get(old.expect("a put"));
+            let is_get = |i: &usize| {
+                matches!(ops[*i].action, KvAction::Get(_))
+                    && ops[*i].completion_type == JepsenEventType::Ok
+            };
             let mut bad = ops.clone();
             bad[(total / 2..).find(is_get).expect("a get")].action = stale;
             expect("stale", &bad, None, "violated");

@@ -5,18 +5,18 @@
 use std::collections::BTreeMap;
 
 /// The state of an object.
-pub type State = BTreeMap<u64, Vec<u64>>;
+pub type ObjectState = BTreeMap<u64, Vec<u64>>;
 
 /// A request: the function, its value as EDN, and the numbers in that value.
 #[derive(Clone)]
-pub struct Request(pub &'static str, pub String, pub Vec<u64>);
+pub struct OpRequest(pub &'static str, pub String, pub Vec<u64>);
 
-/// A sequential specification. `generate` creates a request from a unique number. `apply` returns
+/// A sequential specification. `generate_request` creates a request from a unique number. `apply_request` returns
 /// the response, or `None` if the operation fails.
 #[derive(Clone, Copy)]
-pub struct Spec {
-    pub generate: fn(&mut Lcg, u64) -> Request,
-    pub apply: fn(&mut State, &Request) -> Option<String>,
+pub struct SequentialSpec {
+    pub generate_request: fn(&mut Lcg, u64) -> OpRequest,
+    pub apply_request: fn(&mut ObjectState, &OpRequest) -> Option<String>,
 }
 
 /// A linear congruential generator.
@@ -31,24 +31,24 @@ impl Lcg {
 }
 
 /// An operation that did not fail, with its response and return position if it completed.
-pub struct Operation {
-    request: Request,
+pub struct GeneratedOp {
+    request: OpRequest,
     call: usize,
     response: Option<(String, usize)>,
 }
 
 /// Generates `count` operations by `processes` processes. Returns the log text and the operations.
-pub fn history(
-    spec: Spec,
+pub fn generate_history(
+    spec: SequentialSpec,
     seed: u64,
     (count, processes): (u64, u64),
     inject_anomalies: bool,
-) -> (String, Vec<Operation>) {
+) -> (String, Vec<GeneratedOp>) {
     let mut rng = Lcg(seed);
     let mut text = String::new();
     let mut done = Vec::new();
-    let mut states = vec![State::new()];
-    let mut open: BTreeMap<u64, (Request, usize, Option<Option<String>>)> = BTreeMap::new();
+    let mut states = vec![ObjectState::new()];
+    let mut open: BTreeMap<u64, (OpRequest, usize, Option<Option<String>>)> = BTreeMap::new();
     let mut invoked = 0;
     while invoked < count || !open.is_empty() {
         let process = rng.below(processes);
@@ -59,26 +59,26 @@ pub fn history(
             None if invoked == count => {}
             None => {
                 invoked += 1;
-                let request = (spec.generate)(&mut rng, invoked);
+                let request = (spec.generate_request)(&mut rng, invoked);
                 write("invoke", request.0, &request.1);
                 open.insert(process, (request, now, None));
             }
             Some((request, call, _)) if rng.below(count.min(100) * 3) == 0 => {
                 write("info", request.0, "nil");
-                done.push(Operation { request, call, response: None });
+                done.push(GeneratedOp { request, call, response: None });
             }
             Some((request, call, None)) => {
                 if inject_anomalies {
                     let from = if rng.below(3) == 0 { rng.below(states.len() as u64) } else { 0 };
                     states.push(states[states.len() - 1 - from as usize].clone());
                 }
-                let response = (spec.apply)(states.last_mut().unwrap(), &request);
+                let response = (spec.apply_request)(states.last_mut().unwrap(), &request);
                 open.insert(process, (request, call, Some(response)));
             }
             Some((request, _, Some(None))) => write("fail", request.0, "nil"),
             Some((request, call, Some(Some(response)))) => {
                 write("ok", request.0, &response);
-                done.push(Operation { request, call, response: Some((response, now)) });
+                done.push(GeneratedOp { request, call, response: Some((response, now)) });
             }
         }
     }
@@ -86,14 +86,19 @@ pub fn history(
 }
 
 /// Whether some order produces all the responses. If `timed`, it must also respect real time.
-pub fn has_valid_order(spec: Spec, state: &State, left: &[&Operation], timed: bool) -> bool {
+pub fn has_valid_order(
+    spec: SequentialSpec,
+    state: &ObjectState,
+    left: &[&GeneratedOp],
+    timed: bool,
+) -> bool {
     let first = left.iter().filter_map(|op| op.response.as_ref().map(|(_, ret)| *ret)).min();
     let Some(first) = first else { return true };
     (0..left.len()).filter(|i| !timed || left[*i].call < first).any(|i| {
         let mut state = state.clone();
         let mut rest = left.to_vec();
         let op = rest.remove(i);
-        let response = (spec.apply)(&mut state, &op.request);
+        let response = (spec.apply_request)(&mut state, &op.request);
         let fits = op.response.as_ref().is_none_or(|(given, _)| Some(given) == response.as_ref());
         fits && has_valid_order(spec, &state, &rest, timed)
     })
@@ -105,6 +110,6 @@ pub fn edn_list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
 }
 
 /// The last value of a key, or nil.
-pub fn last(state: &State, key: u64) -> String {
+pub fn last_value_edn(state: &ObjectState, key: u64) -> String {
     state.get(&key).and_then(|values| values.last()).map_or("nil".to_string(), u64::to_string)
 }

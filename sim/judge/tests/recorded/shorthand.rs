@@ -3,9 +3,9 @@
 use judge::recorded::{Consistency, Options, Recording, Report, Sniffer};
 
 /// Parses a history, detecting its dialect.
-pub fn read(text: &str) -> Result<Recording, String> {
+pub fn parse_history(text: &str) -> Result<Recording, String> {
     let mut sniffer = Sniffer::default();
-    let dialect = text.lines().find_map(|line| sniffer.line(line)).ok_or("no dialect")?;
+    let dialect = text.lines().find_map(|line| sniffer.feed_line(line)).ok_or("no dialect")?;
     let mut recording = Recording::new(dialect);
     text.split_inclusive('\n').try_for_each(|line| recording.line(line))?;
     Ok(recording)
@@ -13,7 +13,7 @@ pub fn read(text: &str) -> Result<Recording, String> {
 
 /// Expands `process type f value; ..` to a log. The type `do` is an invocation and its `ok`, with
 /// the response after `->` if it differs from the input.
-pub fn log(short: &str) -> String {
+pub fn expand_shorthand(short: &str) -> String {
     let event = |event: &str| {
         let mut words = event.trim().splitn(4, ' ');
         let [process, kind, f, value] = [(); 4].map(|()| words.next().unwrap_or("nil"));
@@ -29,19 +29,21 @@ pub fn log(short: &str) -> String {
     short.split(';').map(event).collect()
 }
 
-pub fn options_at(level: Option<Consistency>) -> Options {
+pub fn options_at_level(level: Option<Consistency>) -> Options {
     let mut options = Options::default();
     options.consistency = level;
     options
 }
 
-pub fn judged(text: &str, options: &Options) -> Report {
-    read(text).and_then(|read| read.judge(options)).unwrap_or_else(|why| panic!("{why}\n{text}"))
+pub fn judge_text(text: &str, options: &Options) -> Report {
+    parse_history(text)
+        .and_then(|read| read.judge(options))
+        .unwrap_or_else(|why| panic!("{why}\n{text}"))
 }
 
 /// Returns the model, verdict and anomalies of a shorthand history.
 pub fn verdict_summary(short: &str, options: &Options) -> String {
-    let report = judged(&log(short), options);
+    let report = judge_text(&expand_shorthand(short), options);
     let anomalies = report.violation.map(|violation| violation.anomalies).unwrap_or_default();
-    [vec![report.model.word(), report.verdict], anomalies].concat().join(" ")
+    [vec![report.model.as_str(), report.verdict], anomalies].concat().join(" ")
 }

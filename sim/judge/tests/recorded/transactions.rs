@@ -4,11 +4,14 @@
 
 use judge::recorded::{Consistency, Options};
 
-use super::random::{Lcg, Request, Spec, State, edn_list, has_valid_order, history, last};
-use super::shorthand::{judged, log, options_at, verdict_summary};
+use super::random::{
+    Lcg, ObjectState, OpRequest, SequentialSpec, edn_list, generate_history, has_valid_order,
+    last_value_edn,
+};
+use super::shorthand::{expand_shorthand, judge_text, options_at_level, verdict_summary};
 
 /// Builds a serial history from `|`-separated transactions, each written as its response.
-fn serial(txns: &str) -> String {
+fn serial_history(txns: &str) -> String {
     txns.split('|')
         .map(|steps| format!("0 do txn [{}]", steps.trim()))
         .collect::<Vec<_>>()
@@ -47,7 +50,7 @@ fn anomalies_have_their_names_and_levels() {
         ("lost-update", 1, "[:r 1 []] [:append 1 2] | [:r 1 []] [:append 1 3]"),
     ] {
         for (i, level) in levels.into_iter().enumerate() {
-            let summary = verdict_summary(&serial(txns), &options_at(Some(level)));
+            let summary = verdict_summary(&serial_history(txns), &options_at_level(Some(level)));
             let words: Vec<&str> = summary.split(' ').skip(1).collect();
             let fits = if i < from { words == ["valid"] } else { words.contains(&name) };
             assert!(fits, "{name} at {level:?}: {summary}");
@@ -64,7 +67,7 @@ fn failed_write_must_not_be_read_but_indeterminate_write_may() {
         }
     }
     assert_eq!(
-        verdict_summary(&serial("[:w 1 1] | [:w 1 1]"), &Options::default()),
+        verdict_summary(&serial_history("[:w 1 1] | [:w 1 1]"), &Options::default()),
         "rw-register unknown"
     );
 }
@@ -74,26 +77,28 @@ fn shortest_cycle_is_reported() {
     // A cycle of five, in which the last transaction also reads a value that the third overwrites.
     let txn = |i: u8| format!("[:r {i} []] [:append {} 1]", (i + 1) % 5);
     let txns = (0..5).map(txn).collect::<Vec<_>>().join("|") + " [:r 3 []] [:append 2 2]";
-    let violation = judged(&log(&serial(&txns)), &Options::default()).violation.unwrap();
+    let violation = judge_text(&expand_shorthand(&serial_history(&txns)), &Options::default())
+        .violation
+        .unwrap();
     assert!(violation.lines[0].contains("a cycle of 2 transactions"), "{:?}", violation.lines);
     assert_eq!((violation.lines.len(), violation.around.len()), (3, 2));
 }
 
 /// Generates up to three micro-operations on keys that advance with the history. The value 0 means
 /// a read.
-fn random_txn(rng: &mut Lcg, fresh: u64, f: &str) -> Request {
+fn random_txn(rng: &mut Lcg, fresh: u64, f: &str) -> OpRequest {
     let step = |i: u64| [fresh / 30 + rng.below(3), rng.below(2) * (3 * fresh + i)];
     let numbers: Vec<u64> = (0..1 + fresh % 3).flat_map(step).collect();
     let text = |step: &[u64]| match step[1] {
         0 => format!("[:r {} nil]", step[0]),
         value => format!("[:{f} {} {value}]", step[0]),
     };
-    Request("txn", edn_list(numbers.chunks(2).map(text)), numbers)
+    OpRequest("txn", edn_list(numbers.chunks(2).map(text)), numbers)
 }
 
-fn apply(state: &mut State, request: &Request, f: &str) -> Option<String> {
+fn apply_txn(state: &mut ObjectState, request: &OpRequest, f: &str) -> Option<String> {
     Some(edn_list(request.2.chunks(2).map(|step| match (step[0], step[1]) {
-        (key, 0) if f == "w" => format!("[:r {key} {}]", last(state, key)),
+        (key, 0) if f == "w" => format!("[:r {key} {}]", last_value_edn(state, key)),
         (key, 0) => format!("[:r {key} {}]", edn_list(state.entry(key).or_default())),
         (key, value) => {
             state.entry(key).or_default().push(value);
@@ -102,27 +107,31 @@ fn apply(state: &mut State, request: &Request, f: &str) -> Option<String> {
     })))
 }
 
-const LISTS: Spec = Spec {
-    generate: |dice, fresh| random_txn(dice, fresh, "append"),
-    apply: |state, ask| apply(state, ask, "append"),
+const LIST_APPEND_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| random_txn(dice, fresh, "append"),
+    apply_request: |state, ask| apply_txn(state, ask, "append"),
 };
-const REGISTERS: Spec = Spec {
-    generate: |dice, fresh| random_txn(dice, fresh, "w"),
-    apply: |state, ask| apply(state, ask, "w"),
+const RW_REGISTER_SPEC: SequentialSpec = SequentialSpec {
+    generate_request: |dice, fresh| random_txn(dice, fresh, "w"),
+    apply_request: |state, ask| apply_txn(state, ask, "w"),
 };
 
 #[test]
 fn valid_histories_are_never_reported() {
-    for (object, percent) in [(LISTS, 95), (REGISTERS, 50)] {
+    for (object, percent) in [(LIST_APPEND_SPEC, 95), (RW_REGISTER_SPEC, 50)] {
         for level in [Consistency::Serializable, Consistency::Linearizable] {
             let mut bad = 0;
             let mut caught = 0;
             for seed in 0..1_000 {
-                let (text, ops) = history(object, seed, (6, 3), true);
+                let (text, ops) = generate_history(object, seed, (6, 3), true);
                 let timed = level == Consistency::Linearizable;
-                let good =
-                    has_valid_order(object, &State::new(), &ops.iter().collect::<Vec<_>>(), timed);
-                let violation = judged(&text, &options_at(Some(level))).violation;
+                let good = has_valid_order(
+                    object,
+                    &ObjectState::new(),
+                    &ops.iter().collect::<Vec<_>>(),
+                    timed,
+                );
+                let violation = judge_text(&text, &options_at_level(Some(level))).violation;
                 assert!(!good || violation.is_none(), "{text}{violation:?}");
                 bad += usize::from(!good);
                 caught += usize::from(violation.is_some());
@@ -134,8 +143,11 @@ fn valid_histories_are_never_reported() {
 
 #[test]
 fn long_good_histories_are_valid() {
-    for object in [LISTS, REGISTERS] {
-        let (text, _) = history(object, 1, (3_000, 10), false);
-        assert_eq!(judged(&text, &options_at(Some(Consistency::Linearizable))).verdict, "valid");
+    for object in [LIST_APPEND_SPEC, RW_REGISTER_SPEC] {
+        let (text, _) = generate_history(object, 1, (3_000, 10), false);
+        assert_eq!(
+            judge_text(&text, &options_at_level(Some(Consistency::Linearizable))).verdict,
+            "valid"
+        );
     }
 }

@@ -10,58 +10,63 @@ use seed::outcome::Outcome;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::ladder::{Case, Rung, search};
+use super::ladder::{Case, Rung, search_instants};
 use crate::error::Error;
-use crate::parallel::{Stop, jobs};
+use crate::parallel::{ShouldStopFn, jobs_or_cpu_count};
 use crate::session::Session;
 use crate::shrink::Failure;
 
 /// How thoroughly to search. The default is a quick search.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct CauseConfig {
+pub struct CauseSearchConfig {
     /// The number of branches to run from each instant.
-    pub branches: u64,
+    pub branches_per_instant: u64,
     /// The number of instants to measure in each round.
-    pub rungs: u64,
+    pub instants_per_round: u64,
     /// The number of rounds. Each round after the first subdivides the interval in which the
     /// failure rate rose most.
     pub rounds: u64,
     /// The wall-clock time after which no further instant is measured.
-    pub budget: Duration,
+    pub wall_time_budget: Duration,
 }
 
-impl Default for CauseConfig {
-    fn default() -> CauseConfig {
-        CauseConfig { branches: 20, rungs: 8, rounds: 2, budget: Duration::from_secs(60) }
+impl Default for CauseSearchConfig {
+    fn default() -> CauseSearchConfig {
+        CauseSearchConfig {
+            branches_per_instant: 20,
+            instants_per_round: 8,
+            rounds: 2,
+            wall_time_budget: Duration::from_secs(60),
+        }
     }
 }
 
-impl CauseConfig {
+impl CauseSearchConfig {
     /// The maximum number of instants that a search measures.
-    pub fn instants(&self) -> u64 {
-        self.rounds * self.rungs
+    pub fn max_instants(&self) -> u64 {
+        self.rounds * self.instants_per_round
     }
 }
 
 /// The result of [`find`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct CauseResult {
+pub struct CauseSearchResult {
     /// The violated check.
-    pub check: String,
+    pub violated_check: String,
     /// The virtual time of the violation.
     pub violated_at: Time,
     /// The measured instants, in time order.
-    pub ladder: Vec<Rung>,
+    pub measured_instants: Vec<Rung>,
     /// Why the search ended early, if it did.
-    pub stopped: Option<Stopped>,
+    pub early_stop: Option<EarlyStopReason>,
 }
 
 /// Why a search ended before it had measured every instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Stopped {
+pub enum EarlyStopReason {
     /// The caller stopped it.
     Interrupted,
     /// This wall-clock budget ran out.
@@ -71,15 +76,15 @@ pub enum Stopped {
 /// Searches for the instant at which the failure of `outcome`, a run under `options`, became
 /// inevitable. Returns `None` if the run violated no check. `progress` receives the number of
 /// instants measured so far.
-pub fn find(
+pub fn find_cause(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
     outcome: &Outcome,
-    config: &CauseConfig,
-    stop: Stop<'_>,
+    config: &CauseSearchConfig,
+    stop: ShouldStopFn<'_>,
     progress: &mut dyn FnMut(u64),
-) -> Result<Option<CauseResult>, Error> {
+) -> Result<Option<CauseSearchResult>, Error> {
     let Some(kind) = Failure::of(outcome, scenario) else { return Ok(None) };
     let Some(violation) = outcome.violations.iter().find(|v| v.check == kind.check) else {
         return Ok(None);
@@ -94,27 +99,31 @@ pub fn find(
         registry: session.registry,
         options: Options { trace: Trace::Off, ..options.clone() },
         kind,
-        branches: config.branches,
-        jobs: jobs(None),
+        branches: config.branches_per_instant,
+        jobs: jobs_or_cpu_count(None),
     };
     let from = host::unit::nanos(scenario.head.boot).min(violation.at_ns);
     let started = Instant::now();
     let mut done = 0;
     let should_stop = AtomicBool::new(false);
-    let size = (config.rungs, config.rounds);
-    let searched = search(&case, (from, violation.at_ns), size, &should_stop, &mut |_| {
+    let size = (config.instants_per_round, config.rounds);
+    let searched = search_instants(&case, (from, violation.at_ns), size, &should_stop, &mut |_| {
         done += 1;
         progress(done);
-        should_stop.store(started.elapsed() >= config.budget || stop(), Ordering::SeqCst);
+        should_stop.store(started.elapsed() >= config.wall_time_budget || stop(), Ordering::SeqCst);
     });
-    let searched = searched.map_err(Error::data)?;
-    let reason = if stop() { Stopped::Interrupted } else { Stopped::OutOfTime(config.budget) };
-    let mut ladder = searched.ladder;
-    ladder.sort_by_key(|rung| rung.at);
-    Ok(Some(CauseResult {
-        check: violation.check.clone(),
+    let searched = searched.map_err(Error::invalid_data)?;
+    let reason = if stop() {
+        EarlyStopReason::Interrupted
+    } else {
+        EarlyStopReason::OutOfTime(config.wall_time_budget)
+    };
+    let mut measured_instants = searched.measured_instants;
+    measured_instants.sort_by_key(|rung| rung.at);
+    Ok(Some(CauseSearchResult {
+        violated_check: violation.check.clone(),
         violated_at: violation.at_ns,
-        ladder,
-        stopped: (!searched.complete).then_some(reason),
+        measured_instants,
+        early_stop: (!searched.is_complete).then_some(reason),
     }))
 }

@@ -26,7 +26,7 @@ use seed::run::{Options, run};
 use seed::scenario::Scenario;
 
 /// The search ends once the two rungs of the knee are closer than this.
-const RESOLUTION_NS: Time = 500_000;
+const SEARCH_RESOLUTION_NS: Time = 500_000;
 
 /// A failing run to explain.
 pub struct Case {
@@ -58,9 +58,15 @@ pub struct Rung {
 impl Rung {
     /// Returns the fraction of branches that failed, and the lower and upper bounds of its 95%
     /// Wilson score interval.
-    pub fn share(&self) -> (f64, f64, f64) {
+    pub fn failure_rate(&self) -> (f64, f64, f64) {
         let (low, high) = wilson(self.failed, self.runs);
         (self.failed as f64 / self.runs.max(1) as f64, low, high)
+    }
+
+    /// The released name of [`Self::failure_rate`].
+    #[doc(hidden)]
+    pub fn share(&self) -> (f64, f64, f64) {
+        self.failure_rate()
     }
 }
 
@@ -91,7 +97,8 @@ pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
         let failure_ppm = |r: &Rung| r.failed * 1_000_000 / r.runs.max(1);
         failure_ppm(&ladder[j]).saturating_sub(failure_ppm(&ladder[i]))
     };
-    let is_significant = |(i, j): &(usize, usize)| ladder[*i].share().2 < ladder[*j].share().1;
+    let is_significant =
+        |(i, j): &(usize, usize)| ladder[*i].failure_rate().2 < ladder[*j].failure_rate().1;
     // Ties go to the last rise, because the earlier ones had not made the failure inevitable.
     let neighbours = (1..ladder.len()).map(|j| (j - 1, j)).filter(is_significant);
     let steepest = neighbours.max_by_key(|pair| (step(*pair), *pair));
@@ -107,34 +114,34 @@ pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
 /// Measures evenly spaced instants across `span`, then repeats between the two rungs of the knee.
 /// `size` is the number of rungs per round and the number of rounds. Calls `on_rung` for each rung,
 /// and returns all rungs in time order.
-pub fn climb(
+pub fn measure_instants(
     case: &Case,
     span: (Time, Time),
     size: (u64, u64),
     stop: &AtomicBool,
     on_rung: &mut dyn FnMut(&Rung),
 ) -> Result<Vec<Rung>, String> {
-    search(case, span, size, stop, on_rung).map(|search| search.ladder)
+    search_instants(case, span, size, stop, on_rung).map(|search| search.measured_instants)
 }
 
-/// The result of [`search`].
+/// The result of [`search_instants`].
 #[non_exhaustive]
-pub struct Search {
+pub struct InstantSearchResult {
     /// The instants that were measured.
-    pub ladder: Vec<Rung>,
+    pub measured_instants: Vec<Rung>,
     /// False if `stop` ended the search while instants were left to measure.
-    pub complete: bool,
+    pub is_complete: bool,
 }
 
-/// Like [`climb`], but also reports whether the search was stopped early.
-pub fn search(
+/// Like [`measure_instants`], but also reports whether the search was stopped early.
+pub fn search_instants(
     case: &Case,
     (from, to): (Time, Time),
     (rungs, rounds): (u64, u64),
     stop: &AtomicBool,
     on_rung: &mut dyn FnMut(&Rung),
-) -> Result<Search, String> {
-    let mut ladder: Vec<Rung> = Vec::new();
+) -> Result<InstantSearchResult, String> {
+    let mut measured_instants: Vec<Rung> = Vec::new();
     let mut low = from;
     let mut high = to;
     for round in 0..rounds {
@@ -142,27 +149,27 @@ pub fn search(
         let steps = rungs - 1 + 2 * inner;
         for i in inner..=steps - inner {
             let at = low + (high - low) / steps.max(1) * i;
-            if ladder.iter().any(|rung| rung.at == at) {
+            if measured_instants.iter().any(|rung| rung.at == at) {
                 continue;
             }
             if stop.load(Ordering::Relaxed) {
-                return Ok(Search { ladder, complete: false });
+                return Ok(InstantSearchResult { measured_instants, is_complete: false });
             }
-            let rung = measure(case, at)?;
+            let rung = measure_instant(case, at)?;
             on_rung(&rung);
-            ladder.push(rung);
+            measured_instants.push(rung);
         }
-        ladder.sort_by_key(|rung| rung.at);
-        let Some((i, j)) = knee(&ladder) else { break };
-        (low, high) = (ladder[i].at, ladder[j].at);
-        if high - low < RESOLUTION_NS {
+        measured_instants.sort_by_key(|rung| rung.at);
+        let Some((i, j)) = knee(&measured_instants) else { break };
+        (low, high) = (measured_instants[i].at, measured_instants[j].at);
+        if high - low < SEARCH_RESOLUTION_NS {
             break;
         }
     }
-    Ok(Search { ladder, complete: true })
+    Ok(InstantSearchResult { measured_instants, is_complete: true })
 }
 
-fn measure(case: &Case, at: Time) -> Result<Rung, String> {
+fn measure_instant(case: &Case, at: Time) -> Result<Rung, String> {
     let next = AtomicUsize::new(1);
     let failed = AtomicUsize::new(0);
     let error = std::sync::Mutex::new(None);
@@ -200,26 +207,30 @@ mod tests {
 
     use super::*;
 
-    fn ladder(failed: &[u64]) -> Vec<Rung> {
+    fn rungs_with_failures(failed: &[u64]) -> Vec<Rung> {
         let rung = |(i, failed): (usize, &u64)| Rung { at: i as u64, failed: *failed, runs: 10 };
         failed.iter().enumerate().map(rung).collect()
     }
 
     #[test]
     fn knee_is_the_steepest_rise_and_ties_go_to_the_last() {
-        assert_eq!(knee(&ladder(&[0, 1, 9, 10])), Some((1, 2)));
-        assert_eq!(knee(&ladder(&[0, 10, 0, 10])), Some((2, 3)));
-        assert_eq!(knee(&ladder(&[3, 3, 3])), None);
+        assert_eq!(knee(&rungs_with_failures(&[0, 1, 9, 10])), Some((1, 2)));
+        assert_eq!(knee(&rungs_with_failures(&[0, 10, 0, 10])), Some((2, 3)));
+        assert_eq!(knee(&rungs_with_failures(&[3, 3, 3])), None);
         assert_eq!(knee(&[]), None);
     }
 
     #[test]
     fn insignificant_rise_is_not_a_knee() {
-        assert_eq!(knee(&ladder(&[0, 1])), None);
-        assert_eq!(knee(&ladder(&[0, 0, 3, 2, 4])), None);
-        assert_eq!(knee(&ladder(&[10, 0])), None, "a falling failure rate is not a knee");
+        assert_eq!(knee(&rungs_with_failures(&[0, 1])), None);
+        assert_eq!(knee(&rungs_with_failures(&[0, 0, 3, 2, 4])), None);
+        assert_eq!(
+            knee(&rungs_with_failures(&[10, 0])),
+            None,
+            "a falling failure rate is not a knee"
+        );
         // No adjacent rungs have disjoint intervals, so the closest disjoint pair is chosen.
-        assert_eq!(knee(&ladder(&[0, 0, 4, 8, 10])), Some((1, 3)));
+        assert_eq!(knee(&rungs_with_failures(&[0, 0, 4, 8, 10])), Some((1, 3)));
     }
 
     #[test]

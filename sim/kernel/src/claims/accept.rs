@@ -18,15 +18,15 @@
 
 use std::time::Duration;
 
-use seed::claims::figure::Printed;
+use seed::claims::figure::PublishedValue;
 
 use host::unit::{
-    Rate, Size, nanos, parse_duration, parse_quantiles, parse_rate, parse_size, parse_span, show,
-    show_quantiles, show_rate, show_size, show_span,
+    Rate, Size, nanos, parse_duration, parse_duration_range, parse_quantiles, parse_rate,
+    parse_size, show_duration, show_duration_range, show_quantiles, show_rate, show_size,
 };
 
 /// The maximum ratio of p95 to p5 for a useful prediction.
-const SPREAD_MAX: f64 = 4.0;
+const P95_TO_P5_RATIO_MAX: f64 = 4.0;
 /// The assumed relative difference between two real measurements of the same quantity on the same
 /// machine.
 const MEASUREMENT_NOISE: f64 = 0.1;
@@ -68,12 +68,12 @@ impl Spread {
 
     /// Whether the interval is narrow enough to be a prediction: p95 is at most four times p5.
     pub fn is_narrow(&self) -> bool {
-        self.p95 <= SPREAD_MAX * self.p5
+        self.p95 <= P95_TO_P5_RATIO_MAX * self.p5
     }
 
     /// Whether p95 is within measurement noise of p5, and the median within measurement noise of
     /// the published range.
-    fn is_close(&self, (low, high): (f64, f64)) -> bool {
+    fn is_near_published_value(&self, (low, high): (f64, f64)) -> bool {
         let agree = self.p95 <= (1.0 + MEASUREMENT_NOISE) * self.p5;
         let tolerance =
             (low - MEASUREMENT_NOISE * low.abs())..=(high + MEASUREMENT_NOISE * high.abs());
@@ -131,8 +131,14 @@ impl Standing {
     ];
 
     /// The keyword that appears in output.
-    pub fn word(self) -> &'static str {
+    pub fn keyword(self) -> &'static str {
         Standing::WORDS[self as usize].0
+    }
+
+    /// The released name of [`Self::keyword`].
+    #[doc(hidden)]
+    pub fn word(self) -> &'static str {
+        self.keyword()
     }
 
     /// Whether the simulation confirms the report.
@@ -145,23 +151,25 @@ impl Standing {
 pub use Standing as Verdict;
 
 /// Compares the range of a published value with the interval that the seeds predict.
-pub fn meets((low, high): (f64, f64), spread: &Spread) -> Standing {
+pub fn compare_with_range((low, high): (f64, f64), spread: &Spread) -> Standing {
     let overlaps = low <= spread.p95 && spread.p5 <= high;
     match spread.is_narrow() {
         true if overlaps => Standing::Inside,
-        true if spread.is_close((low, high)) => Standing::Close,
+        true if spread.is_near_published_value((low, high)) => Standing::Close,
         _ => Standing::Outside,
     }
 }
 
 /// Compares one metric with a published value or bound. For an ordering of several metrics, use
 /// [`in_order`].
-pub fn judged(printed: &Printed, spread: &Spread) -> Standing {
+pub fn compare_with_published(printed: &PublishedValue, spread: &Spread) -> Standing {
     let inside_if = |holds: bool| if holds { Standing::Inside } else { Standing::Outside };
     match printed {
-        Printed::MoreThan(bound) => inside_if(spread.p5 > bound.value()),
-        Printed::LessThan(bound) => inside_if(spread.p95 < bound.value()),
-        _ => printed.interval().map_or(Standing::Nothing, |interval| meets(interval, spread)),
+        PublishedValue::MoreThan(bound) => inside_if(spread.p5 > bound.value()),
+        PublishedValue::LessThan(bound) => inside_if(spread.p95 < bound.value()),
+        _ => printed
+            .interval()
+            .map_or(Standing::Nothing, |interval| compare_with_range(interval, spread)),
     }
 }
 
@@ -197,7 +205,7 @@ pub fn elasticity(values: (f64, f64), factors: (f64, f64)) -> Option<f64> {
 /// Multiplies the text of a constant by `percent / 100`. Returns the new text and the actual
 /// factor, which can differ because integers are rounded. Returns `None` if the text is not a
 /// quantity or does not change.
-pub fn scaled(text: &str, percent: u64) -> Option<(String, f64)> {
+pub fn scale_constant(text: &str, percent: u64) -> Option<(String, f64)> {
     let times = |n: u64| {
         let n = (u128::from(n) * u128::from(percent) + 50) / 100;
         u64::try_from(n).unwrap_or(u64::MAX)
@@ -205,10 +213,10 @@ pub fn scaled(text: &str, percent: u64) -> Option<(String, f64)> {
     let time = |d: Duration| Duration::from_nanos(times(nanos(d)));
     let factor = percent as f64 / 100.0;
     let (new, factor) = if let Ok(d) = parse_duration(text) {
-        (show(time(d)), factor)
-    } else if let Ok(mut span) = parse_span(text) {
+        (show_duration(time(d)), factor)
+    } else if let Ok(mut span) = parse_duration_range(text) {
         (span.min, span.max) = (time(span.min), time(span.max));
-        (show_span(span), factor)
+        (show_duration_range(span), factor)
     } else if let Ok(q) = parse_quantiles(text) {
         (show_quantiles(&q.map(times)), factor)
     } else if let Ok(Size(n)) = parse_size(text) {
@@ -221,6 +229,14 @@ pub fn scaled(text: &str, percent: u64) -> Option<(String, f64)> {
     };
     (new != text.trim() && factor > 0.0).then_some((new, factor))
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::compare_with_published as judged;
+#[doc(hidden)]
+pub use self::compare_with_range as meets;
+#[doc(hidden)]
+pub use self::scale_constant as scaled;
 
 #[cfg(test)]
 mod tests {
@@ -239,27 +255,33 @@ mod tests {
     #[test]
     fn wide_spread_is_outside() {
         let vague = Spread { p5: 1.0, p50: 3.0, p95: 4.1 };
-        assert_eq!(meets((2.0, 2.1), &vague), Standing::Outside);
-        assert_eq!(meets((2.0, 2.1), &Spread { p95: 4.0, ..vague }), Standing::Inside);
-        assert_eq!(meets((4.01, 9.0), &Spread { p95: 4.0, ..vague }), Standing::Outside);
+        assert_eq!(compare_with_range((2.0, 2.1), &vague), Standing::Outside);
+        assert_eq!(compare_with_range((2.0, 2.1), &Spread { p95: 4.0, ..vague }), Standing::Inside);
+        assert_eq!(
+            compare_with_range((4.01, 9.0), &Spread { p95: 4.0, ..vague }),
+            Standing::Outside
+        );
         let never = Spread { p5: 0.0, p50: 0.0, p95: 0.0 };
-        assert_eq!(meets((-0.5, 0.5), &never), Standing::Inside);
-        assert_eq!(meets((0.5, 1.5), &Spread { p95: 2.0, ..never }), Standing::Outside);
+        assert_eq!(compare_with_range((-0.5, 0.5), &never), Standing::Inside);
+        assert_eq!(
+            compare_with_range((0.5, 1.5), &Spread { p95: 2.0, ..never }),
+            Standing::Outside
+        );
     }
 
     #[test]
     fn miss_within_measurement_noise_is_close() {
         let seeds = |p5, p95| Spread { p5, p50: p5, p95 };
-        assert_eq!(meets((0.235, 0.245), &seeds(0.234, 0.234)), Standing::Close);
-        assert_eq!(meets((0.235, 0.245), &seeds(0.27, 0.28)), Standing::Outside);
+        assert_eq!(compare_with_range((0.235, 0.245), &seeds(0.234, 0.234)), Standing::Close);
+        assert_eq!(compare_with_range((0.235, 0.245), &seeds(0.27, 0.28)), Standing::Outside);
         assert_eq!(
-            meets((0.235, 0.245), &seeds(0.2, 0.234)),
+            compare_with_range((0.235, 0.245), &seeds(0.2, 0.234)),
             Standing::Outside,
             "the seeds vary too much"
         );
-        assert_eq!(meets((0.235, 0.245), &seeds(0.24, 0.3)), Standing::Inside);
+        assert_eq!(compare_with_range((0.235, 0.245), &seeds(0.24, 0.3)), Standing::Inside);
         assert_eq!(
-            meets((-0.5, 0.5), &seeds(1.0, 1.0)),
+            compare_with_range((-0.5, 0.5), &seeds(1.0, 1.0)),
             Standing::Outside,
             "a nonzero median is not close to zero"
         );
@@ -268,13 +290,14 @@ mod tests {
     #[test]
     fn bound_must_hold_for_95_percent_of_seeds() {
         let spread = Spread { p5: 11.0, p50: 50.0, p95: 90.0 };
-        let verdict = |text: &str| judged(&Printed::parse(text).unwrap(), &spread);
+        let verdict =
+            |text: &str| compare_with_published(&PublishedValue::parse(text).unwrap(), &spread);
         assert_eq!([verdict("> 10"), verdict("> 11")], [Standing::Inside, Standing::Outside]);
         assert_eq!([verdict("< 91"), verdict("< 60")], [Standing::Inside, Standing::Outside]);
         assert_eq!(verdict("50"), Standing::Outside, "the seeds vary too much");
     }
 
-    fn exactly(medians: &[f64]) -> Vec<Spread> {
+    fn zero_width_spreads(medians: &[f64]) -> Vec<Spread> {
         medians.iter().map(|m| Spread { p5: *m, p50: *m, p95: *m }).collect()
     }
 
@@ -291,17 +314,17 @@ mod tests {
 
     #[test]
     fn constants_of_every_kind_can_be_scaled() {
-        let up = |text: &str| scaled(text, 120).map(|s| s.0);
+        let up = |text: &str| scale_constant(text, 120).map(|s| s.0);
         assert_eq!(up("300ms").as_deref(), Some("360ms"));
         assert_eq!(up("810us").as_deref(), Some("972us"));
         assert_eq!(up("400MB/s").as_deref(), Some("480MB/s"));
         assert_eq!(up("1MiB").as_deref(), Some("1258291B"));
         assert_eq!(up("5ms..20ms").as_deref(), Some("6ms..24ms"));
         assert_eq!(up("p0 10us, p100 1ms").as_deref(), Some("p0 12us, p100 1200us"));
-        assert_eq!(scaled("8", 80), Some(("6".to_string(), 0.75)));
-        assert_eq!(scaled("own", 120), None);
-        assert_eq!(scaled("0ns", 120), None);
-        assert_eq!(scaled("1", 120), None);
+        assert_eq!(scale_constant("8", 80), Some(("6".to_string(), 0.75)));
+        assert_eq!(scale_constant("own", 120), None);
+        assert_eq!(scale_constant("0ns", 120), None);
+        assert_eq!(scale_constant("1", 120), None);
     }
 
     #[test]
@@ -323,11 +346,11 @@ mod tests {
         ) {
             let spread = Spread::of(values.iter().map(|v| f64::from(*v)).collect()).unwrap();
             prop_assert!(spread.p5 <= spread.p50 && spread.p50 <= spread.p95);
-            let at_median = meets((spread.p50, spread.p50), &spread);
+            let at_median = compare_with_range((spread.p50, spread.p50), &spread);
             prop_assert_eq!(at_median == Standing::Inside, spread.is_narrow());
             let (low, high) = (f64::from(low), f64::from(low + width));
-            let narrow = meets((low, high), &spread);
-            let wide = meets((low - f64::from(more), high + f64::from(more)), &spread);
+            let narrow = compare_with_range((low, high), &spread);
+            let wide = compare_with_range((low - f64::from(more), high + f64::from(more)), &spread);
             let rank = |standing: Standing| match standing {
                 Standing::Inside => 2,
                 Standing::Close => 1,
@@ -342,7 +365,7 @@ mod tests {
         fn order_is_independent_of_unit_and_direction(medians in prop::collection::vec(1u32..9, 2..6)) {
             let published: Vec<f64> = (1..=medians.len()).map(|i| i as f64).collect();
             let of = |scale: f64| -> Vec<Spread> {
-                exactly(&medians.iter().map(|m| f64::from(*m) * scale).collect::<Vec<_>>())
+                zero_width_spreads(&medians.iter().map(|m| f64::from(*m) * scale).collect::<Vec<_>>())
             };
             let verdict = in_order(&published, &of(1.0));
             prop_assert_eq!(verdict, in_order(&published, &of(1e-3)));

@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use seed::doc::Problem;
 use seed::profile::Constant;
-use seed::registry::unknown;
+use seed::registry::unknown_name_error;
 use seed::scenario::Scenario;
 use seed::scenario::sibling::{Difference, differences};
 
-use super::{Role, Row, Simulated};
+use super::{ClaimRole, ClaimRow, SimulatedQuantity};
 
 /// Two scenarios whose results are compared, such as a failure and its fix.
 pub struct Siblings<'a> {
@@ -61,8 +61,8 @@ pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
 /// reports.
 pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     let mut problems = Vec::new();
-    check_rows(all, reports, &mut problems);
-    check_fitted(all, &mut problems);
+    check_claim_rows(all, reports, &mut problems);
+    check_fitted_rows(all, &mut problems);
     let mut add_problem = |scenario: &Scenario, key: &str, text: String| {
         let place = scenario.effective.iter().find(|e| e.key == "title");
         let place = place.map_or_else(|| scenario.name.clone(), |e| e.origin.clone());
@@ -72,7 +72,7 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
         if let Some(name) = &scenario.claims.sibling_of
             && !all.iter().any(|s| s.name == *name)
         {
-            let why = unknown("scenario", name, all.iter().map(|s| s.name.as_str()));
+            let why = unknown_name_error("scenario", name, all.iter().map(|s| s.name.as_str()));
             add_problem(scenario, "sibling_of", why);
         }
     }
@@ -100,7 +100,7 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
 }
 
 /// Checks that each row's name is unique, and that the report and scenarios it refers to exist.
-fn check_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) {
+fn check_claim_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) {
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
     for row in all.iter().flat_map(|s| &s.claims.rows) {
         let mut add_problem = |text: String| {
@@ -112,12 +112,20 @@ fn check_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Prob
             add_problem(format!("row `{}` is already claimed at {other}", row.name()));
         }
         if !reports.contains(&row.report) {
-            add_problem(unknown("report", &row.report, reports.iter().map(String::as_str)));
+            add_problem(unknown_name_error(
+                "report",
+                &row.report,
+                reports.iter().map(String::as_str),
+            ));
         }
-        let Simulated::Order(of, _) = &row.simulated else { continue };
+        let SimulatedQuantity::Order(of, _) = &row.simulated else { continue };
         for name in of.iter().filter_map(|(scenario, _)| scenario.as_deref()) {
             if !all.iter().any(|s| s.name == name) {
-                add_problem(unknown("scenario", name, all.iter().map(|s| s.name.as_str())));
+                add_problem(unknown_name_error(
+                    "scenario",
+                    name,
+                    all.iter().map(|s| s.name.as_str()),
+                ));
             }
         }
     }
@@ -125,8 +133,8 @@ fn check_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Prob
 
 /// Checks that the rows with the role `fitted` are exactly those that constants list in
 /// `fitted_on`.
-fn check_fitted(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
-    let names: Vec<String> = all.iter().flat_map(|s| &s.claims.rows).map(Row::name).collect();
+fn check_fitted_rows(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
+    let names: Vec<String> = all.iter().flat_map(|s| &s.claims.rows).map(ClaimRow::name).collect();
     // Scenarios share profiles, so deduplicate the constants to report each problem once.
     let constants: BTreeMap<&str, &Constant> =
         all.iter().flat_map(|s| &s.profile.constants).map(|c| (c.place.as_str(), c)).collect();
@@ -134,13 +142,14 @@ fn check_fitted(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
         for name in constant.fitted_on.iter().filter(|name| !names.contains(name)) {
             let place = constant.place.clone();
             let key = format!("profile.{}", constant.name);
-            let text = unknown("`fitted_on` row", name, names.iter().map(String::as_str));
+            let text =
+                unknown_name_error("`fitted_on` row", name, names.iter().map(String::as_str));
             problems.push(Problem { place, key, text });
         }
     }
     for (scenario, row) in all.iter().flat_map(|s| s.claims.rows.iter().map(move |r| (s, r))) {
         let fitted: Vec<&Constant> = constants_fitted_to(scenario, row);
-        let text = match (row.role == Role::Fitted, fitted.first()) {
+        let text = match (row.role == ClaimRole::Fitted, fitted.first()) {
             (true, None) => {
                 "has the role `fitted`, but no constant of its profile lists it in `fitted_on`"
                     .into()
@@ -148,7 +157,7 @@ fn check_fitted(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
             (false, Some(c)) => {
                 format!(
                     "has the role `{}`, but the constant `{}` is fitted to it ({})",
-                    row.role.word(),
+                    row.role.keyword(),
                     c.name,
                     c.place
                 )
@@ -162,7 +171,7 @@ fn check_fitted(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
 }
 
 /// Returns the constants of the scenario's profile that list the row in `fitted_on`.
-fn constants_fitted_to<'a>(scenario: &'a Scenario, row: &Row) -> Vec<&'a Constant> {
+fn constants_fitted_to<'a>(scenario: &'a Scenario, row: &ClaimRow) -> Vec<&'a Constant> {
     let name = row.name();
     scenario.profile.constants.iter().filter(|c| c.fitted_on.contains(&name)).collect()
 }
@@ -170,20 +179,30 @@ fn constants_fitted_to<'a>(scenario: &'a Scenario, row: &Row) -> Vec<&'a Constan
 /// Returns the constants that a row depends on. A fitted row depends on those fitted to it, and an
 /// input on none. Any other row depends on the CPU costs that its runs were charged, and on every
 /// other fitted constant.
-pub fn rests_on<'a>(scenario: &'a Scenario, row: &Row, charged: &[String]) -> Vec<&'a Constant> {
+pub fn row_dependencies<'a>(
+    scenario: &'a Scenario,
+    row: &ClaimRow,
+    charged: &[String],
+) -> Vec<&'a Constant> {
     match row.role {
-        Role::Fitted => constants_fitted_to(scenario, row),
-        Role::Input => Vec::new(),
-        _ => uncertain(scenario, charged),
+        ClaimRole::Fitted => constants_fitted_to(scenario, row),
+        ClaimRole::Input => Vec::new(),
+        _ => uncertain_constants(scenario, charged),
     }
 }
 
 /// Returns the profile's CPU costs for the kinds of work in `charged`, and all of its other
 /// constants that are fitted to some row.
-pub fn uncertain<'a>(scenario: &'a Scenario, charged: &[String]) -> Vec<&'a Constant> {
+pub fn uncertain_constants<'a>(scenario: &'a Scenario, charged: &[String]) -> Vec<&'a Constant> {
     let uses = |c: &&Constant| match c.price_of() {
         Some(kind) => charged.iter().any(|k| k == kind),
         None => !c.fitted_on.is_empty(),
     };
     scenario.profile.constants.iter().filter(uses).collect()
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::row_dependencies as rests_on;
+#[doc(hidden)]
+pub use self::uncertain_constants as uncertain;

@@ -11,14 +11,14 @@
 //! Every placeholder must name a row that some scenario claims, and every claimed row must appear,
 //! so that no claim is hidden. Only tables and explanations are supported.
 
-use seed::doc::{Doc, Problem, Reader};
-use seed::registry::unknown;
+use seed::doc::{Problem, SettingsReader, TomlDoc};
+use seed::registry::unknown_name_error;
 
-use super::Row;
+use super::ClaimRow;
 
 /// A table of a report.
 #[derive(Clone, Debug, Default)]
-pub struct Table {
+pub struct ReportTable {
     /// The heading above the table.
     pub heading: String,
     /// The column headers.
@@ -42,32 +42,37 @@ pub struct Explanation {
 
 /// A report's layout.
 #[derive(Clone, Debug, Default)]
-pub struct Layout {
+pub struct ReportLayout {
     /// The report's title.
     pub title: String,
     /// The tables, in file order.
-    pub tables: Vec<Table>,
+    pub tables: Vec<ReportTable>,
     /// The explanations, in file order.
     pub explanations: Vec<Explanation>,
 }
 
-impl Layout {
+impl ReportLayout {
     /// Parses a layout, and checks that its placeholders match the report's `claimed` rows.
-    pub fn read(file: &str, text: &str, claimed: &[&Row]) -> Result<Layout, Vec<Problem>> {
-        let doc = Doc::parse(file, text, "")?;
-        let mut r = Reader::new(&doc);
-        let title = r.one("", "title").unwrap_or_default();
+    pub fn read(
+        file: &str,
+        text: &str,
+        claimed: &[&ClaimRow],
+    ) -> Result<ReportLayout, Vec<Problem>> {
+        let doc = TomlDoc::parse(file, text, "")?;
+        let mut r = SettingsReader::new(&doc);
+        let title = r.read_scalar("", "title").unwrap_or_default();
         if title.is_empty() {
-            r.problem("title", "a report needs a `title`");
+            r.add_problem("title", "a report needs a `title`");
         }
         // Accept the key `number`, which only `Registry::report` uses.
-        r.one("", "number");
-        let tables = (0..doc.count("table")).map(|i| read_table(&mut r, i, claimed)).collect();
-        let count = doc.count("explanation");
+        r.read_scalar("", "number");
+        let tables =
+            (0..doc.count_tables("table")).map(|i| read_table(&mut r, i, claimed)).collect();
+        let count = doc.count_tables("explanation");
         let explanations = (0..count).map(|i| read_explanation(&mut r, i, claimed)).collect();
         r.finish();
-        let layout = Layout { title, tables, explanations };
-        let placed = layout.rows();
+        let layout = ReportLayout { title, tables, explanations };
+        let placed = layout.placeholder_rows();
         let mut problems = r.problems;
         for row in claimed.iter().filter(|row| !placed.contains(&row.row.as_str())) {
             let place = row.place.clone();
@@ -79,44 +84,50 @@ impl Layout {
     }
 
     /// Returns the names of the rows that have placeholders, in order of appearance.
-    pub fn rows(&self) -> Vec<&str> {
+    pub fn placeholder_rows(&self) -> Vec<&str> {
         let texts = self.tables.iter().flat_map(|t| t.rows.iter().flatten().chain(&t.below));
         let reasons = self.explanations.iter().flat_map(|e| [&e.of, &e.document, &e.holds]);
-        texts.chain(reasons).flat_map(|text| named(text)).collect()
+        texts.chain(reasons).flat_map(|text| placeholder_names(text)).collect()
+    }
+
+    /// The released name of [`Self::placeholder_rows`].
+    #[doc(hidden)]
+    pub fn rows(&self) -> Vec<&str> {
+        self.placeholder_rows()
     }
 }
 
-fn read_table(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Table {
+fn read_table(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]) -> ReportTable {
     let at = format!("table.{i}");
-    let heading = r.one(&at, "heading").unwrap_or_default();
-    let columns = r.many(&at, "columns");
-    let below = r.many(&at, "below");
+    let heading = r.read_scalar(&at, "heading").unwrap_or_default();
+    let columns = r.read_list(&at, "columns");
+    let below = r.read_list(&at, "below");
     let mut rows = Vec::new();
-    for k in 0..r.doc.count(&format!("{at}.row")) {
+    for k in 0..r.doc.count_tables(&format!("{at}.row")) {
         let row = format!("{at}.row.{k}");
-        let cells = r.many(&row, "cells");
+        let cells = r.read_list(&row, "cells");
         let key = format!("{row}.cells");
         if cells.len() != columns.len() {
-            let have = host::human::counted(cells.len(), "cells");
-            let want = host::human::counted(columns.len(), "columns");
-            r.problem(&key, format!("the row has {have}, but the table has {want}"));
+            let have = host::human::format_count(cells.len(), "cells");
+            let want = host::human::format_count(columns.len(), "columns");
+            r.add_problem(&key, format!("the row has {have}, but the table has {want}"));
         }
         cells.iter().for_each(|cell| check_placeholders(r, &key, cell, claimed));
         rows.push(cells);
     }
     below.iter().for_each(|line| check_placeholders(r, &format!("{at}.below"), line, claimed));
-    Table { heading, columns, rows, below }
+    ReportTable { heading, columns, rows, below }
 }
 
-fn read_explanation(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Explanation {
+fn read_explanation(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]) -> Explanation {
     let at = format!("explanation.{i}");
-    let legacy = r.one(&at, "document");
+    let legacy = r.read_scalar(&at, "document");
     let [of, document, holds] = ["of", "report", "holds"].map(|name| {
-        let text = r.one(&at, name).or_else(|| legacy.clone().filter(|_| name == "report"));
+        let text = r.read_scalar(&at, name).or_else(|| legacy.clone().filter(|_| name == "report"));
         let text = text.unwrap_or_default();
         let key = format!("{at}.{name}");
         match text.is_empty() {
-            true => r.problem(&at, format!("an explanation needs `{name}`")),
+            true => r.add_problem(&at, format!("an explanation needs `{name}`")),
             false => check_placeholders(r, &key, &text, claimed),
         }
         text
@@ -124,20 +135,20 @@ fn read_explanation(r: &mut Reader<'_>, i: usize, claimed: &[&Row]) -> Explanati
     Explanation { of, document, holds }
 }
 
-fn check_placeholders(r: &mut Reader<'_>, key: &str, text: &str, claimed: &[&Row]) {
+fn check_placeholders(r: &mut SettingsReader<'_>, key: &str, text: &str, claimed: &[&ClaimRow]) {
     let names = || claimed.iter().map(|row| row.row.as_str());
-    for name in named(text).filter(|name| !names().any(|known| known == *name)) {
-        r.problem(key, unknown("row", name, names()));
+    for name in placeholder_names(text).filter(|name| !names().any(|known| known == *name)) {
+        r.add_problem(key, unknown_name_error("row", name, names()));
     }
 }
 
 /// Returns the row names of the `{ROW}` placeholders in `text`.
-pub fn named(text: &str) -> impl Iterator<Item = &str> {
+pub fn placeholder_names(text: &str) -> impl Iterator<Item = &str> {
     text.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0))
 }
 
 /// Replaces each `{ROW}` placeholder in `text` with `show(ROW)`.
-pub fn filled(text: &str, show: impl Fn(&str) -> String) -> String {
+pub fn fill_placeholders(text: &str, show: impl Fn(&str) -> String) -> String {
     let mut pieces = text.split('{');
     let mut out = pieces.next().unwrap_or_default().to_string();
     for piece in pieces {
@@ -149,6 +160,16 @@ pub fn filled(text: &str, show: impl Fn(&str) -> String) -> String {
     out
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::ReportLayout as Layout;
+#[doc(hidden)]
+pub use self::ReportTable as Table;
+#[doc(hidden)]
+pub use self::fill_placeholders as filled;
+#[doc(hidden)]
+pub use self::placeholder_names as named;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -156,15 +177,18 @@ mod tests {
     #[test]
     fn placeholders_are_found_and_filled() {
         let text = "log {10 log}, {10 data} and {open";
-        assert_eq!(named(text).collect::<Vec<_>>(), ["10 log", "10 data"]);
-        assert_eq!(filled(text, |name| format!("<{name}>")), "log <10 log>, <10 data> and {open");
+        assert_eq!(placeholder_names(text).collect::<Vec<_>>(), ["10 log", "10 data"]);
+        assert_eq!(
+            fill_placeholders(text, |name| format!("<{name}>")),
+            "log <10 log>, <10 data> and {open"
+        );
     }
 
     #[test]
     fn invalid_layouts_are_rejected() {
         let text = "title = \"T\"\n[[table]]\nheading = \"H\"\ncolumns = [\"a\", \"b\"]\n\
                     [[table.row]]\ncells = [\"x\"]\n[[table.row]]\ncells = [\"x\", \"{1 nobody}\"]\n";
-        let problems = Layout::read("d.toml", text, &[]).unwrap_err();
+        let problems = ReportLayout::read("d.toml", text, &[]).unwrap_err();
         let texts: Vec<String> = problems.iter().map(ToString::to_string).collect();
         assert_eq!(
             texts[0],
@@ -173,11 +197,13 @@ mod tests {
         assert_eq!(texts[1], "d.toml:8:9: table.0.row.1.cells: unknown row `1 nobody`");
         assert_eq!(texts.len(), 2);
         let text = "title = \"T\"\n[[explanation]]\nof = \"x\"\ndocument = \"{1 nobody}\"\n";
-        let problems = Layout::read("d.toml", text, &[]).unwrap_err();
+        let problems = ReportLayout::read("d.toml", text, &[]).unwrap_err();
         let texts: Vec<String> = problems.iter().map(|p| p.text.clone()).collect();
         assert_eq!(texts, ["unknown row `1 nobody`", "an explanation needs `holds`"]);
         assert!(
-            Layout::read("d.toml", "titel = \"T\"\n", &[]).unwrap_err()[0].text.contains("title")
+            ReportLayout::read("d.toml", "titel = \"T\"\n", &[]).unwrap_err()[0]
+                .text
+                .contains("title")
         );
     }
 }

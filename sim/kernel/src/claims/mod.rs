@@ -12,4 +12,12 @@ pub mod accept;
 pub mod audit;
 pub mod layout;
 
-pub use seed::claims::{Claims, Provenance, Role, Row, Simulated, figure};
+pub use seed::claims::{ClaimRole, ClaimRow, Claims, Provenance, SimulatedQuantity, figure};
+
+// Released names.
+#[doc(hidden)]
+pub use self::ClaimRole as Role;
+#[doc(hidden)]
+pub use self::ClaimRow as Row;
+#[doc(hidden)]
+pub use self::SimulatedQuantity as Simulated;

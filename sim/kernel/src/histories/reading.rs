@@ -10,8 +10,8 @@ use std::path::Path;
 use judge::recorded::{self, Dialect, Options, Recording, Sniffer};
 use serde_json::Value;
 
-use super::source::{LINE_BYTES_MAX, Line};
-use super::tally::{Event, Tally};
+use super::source::{LINE_BYTES_MAX, RawLine};
+use super::tally::{HistoryCheckEvent, HistoryTally};
 use crate::error::Error;
 
 /// The maximum number of bytes to buffer while detecting the format.
@@ -19,12 +19,12 @@ const SNIFF_BYTES_MAX: usize = 16 << 20;
 
 /// The state of reading and checking one history file.
 pub(super) struct HistoryReader<'a> {
-    name: String,
+    file_name: String,
     options: &'a Options,
-    tally: &'a mut Tally,
-    on_event: &'a mut dyn FnMut(Event<'_>),
-    sniffer: Sniffer,
-    buffered: Vec<Line>,
+    tally: &'a mut HistoryTally,
+    on_event: &'a mut dyn FnMut(HistoryCheckEvent<'_>),
+    format_sniffer: Sniffer,
+    buffered_lines: Vec<RawLine>,
     buffered_bytes: usize,
     dialect: Option<Dialect>,
     recording: Option<Recording>,
@@ -37,16 +37,16 @@ impl<'a> HistoryReader<'a> {
     pub(super) fn new(
         file: &Path,
         options: &'a Options,
-        tally: &'a mut Tally,
-        on_event: &'a mut dyn FnMut(Event<'_>),
+        tally: &'a mut HistoryTally,
+        on_event: &'a mut dyn FnMut(HistoryCheckEvent<'_>),
     ) -> HistoryReader<'a> {
         HistoryReader {
-            name: file.display().to_string(),
+            file_name: file.display().to_string(),
             options,
             tally,
             on_event,
-            sniffer: Sniffer::default(),
-            buffered: Vec::new(),
+            format_sniffer: Sniffer::default(),
+            buffered_lines: Vec::new(),
             buffered_bytes: 0,
             dialect: None,
             recording: None,
@@ -56,14 +56,14 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// Processes the next line, or buffers it while the format is unknown.
-    pub(super) fn push_line(&mut self, line: Line) -> Result<(), Error> {
+    pub(super) fn push_line(&mut self, line: RawLine) -> Result<(), Error> {
         if self.dialect.is_some() {
             return self.process_line(&line);
         }
         let bytes = line.as_deref().unwrap_or_default();
-        let dialect = self.sniffer.line(&String::from_utf8_lossy(bytes));
-        self.buffered_bytes += bytes.len() + size_of::<Line>();
-        self.buffered.push(line);
+        let dialect = self.format_sniffer.feed_line(&String::from_utf8_lossy(bytes));
+        self.buffered_bytes += bytes.len() + size_of::<RawLine>();
+        self.buffered_lines.push(line);
         match dialect.or((self.buffered_bytes > SNIFF_BYTES_MAX).then_some(Dialect::Jsonl)) {
             Some(dialect) => self.set_dialect(dialect),
             None => Ok(()),
@@ -74,7 +74,7 @@ impl<'a> HistoryReader<'a> {
     /// complete one.
     pub(super) fn push_partial_line(&mut self, line: Vec<u8>) -> Result<(), Error> {
         let text = String::from_utf8_lossy(&line);
-        match self.dialect.or_else(|| self.sniffer.line(&text)) {
+        match self.dialect.or_else(|| self.format_sniffer.feed_line(&text)) {
             Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&text).is_ok() => {
                 self.push_line(Some(line))
             }
@@ -90,13 +90,18 @@ impl<'a> HistoryReader<'a> {
     fn set_dialect(&mut self, dialect: Dialect) -> Result<(), Error> {
         self.dialect = Some(dialect);
         self.recording = (dialect != Dialect::Jsonl).then(|| Recording::new(dialect));
-        std::mem::take(&mut self.buffered).iter().try_for_each(|line| self.process_line(line))
+        std::mem::take(&mut self.buffered_lines).iter().try_for_each(|line| self.process_line(line))
     }
 
-    fn process_line(&mut self, line: &Line) -> Result<(), Error> {
+    fn process_line(&mut self, line: &RawLine) -> Result<(), Error> {
         self.line_number += 1;
         let with_position = |why: &str| {
-            format!("{}:{}: {}", self.name, self.line_number, recorded::tame(why, 1_000))
+            format!(
+                "{}:{}: {}",
+                self.file_name,
+                self.line_number,
+                recorded::escape_and_truncate(why, 1_000)
+            )
         };
         if let Some(recording) = &mut self.recording {
             let result = match (self.dialect, line) {
@@ -106,26 +111,26 @@ impl<'a> HistoryReader<'a> {
                 }
                 _ => decode_line(line).and_then(|text| recording.line(text)),
             };
-            return result.map_err(|why| Error::data(with_position(&why)));
+            return result.map_err(|why| Error::invalid_data(with_position(&why)));
         }
         match parse_jsonl_line(line, self.options) {
             Ok(None) => return Ok(()),
             Ok(Some(recorded::Line::History(history))) => {
-                self.emit(Event::Judged(&history, &history.judge(self.options.budget)));
+                self.emit(HistoryCheckEvent::Judged(&history, &history.judge(self.options.budget)));
             }
             Ok(Some(recorded::Line::Judged(id, report))) => {
-                self.emit(Event::Reported(&id, &report))
+                self.emit(HistoryCheckEvent::Reported(&id, &report))
             }
             // The file is pretty-printed JSON, so every following line would be invalid too.
             Err(_) if !self.saw_jsonl_line && line.as_deref().is_some_and(starts_pretty_json) => {
                 let text = "the history spans several lines, but JSONL needs one history per line;";
                 let advice =
                     "convert the file with `jq -c .`, or with `jq -c '.[]'` if it is an array";
-                return Err(Error::data(with_position(&format!("{text} {advice}"))));
+                return Err(Error::invalid_data(with_position(&format!("{text} {advice}"))));
             }
             Err(why) => {
                 let message = with_position(&why);
-                self.emit(Event::BadLine(&message));
+                self.emit(HistoryCheckEvent::BadLine(&message));
             }
         }
         self.saw_jsonl_line = true;
@@ -133,17 +138,22 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// Whether the list that encloses the history's operations has been closed.
-    pub(super) fn is_closed(&self) -> bool {
+    pub(super) fn is_operation_list_closed(&self) -> bool {
         self.recording.as_ref().is_some_and(Recording::closed)
     }
 
     /// Returns whether there is a violation that no later line can undo. Unless `force` is set, the
     /// history is checked only if it has grown by half since the last check.
     pub(super) fn check_so_far(&mut self, force: bool) -> Result<bool, Error> {
-        if let Some(recording) = self.recording.as_mut().filter(|so_far| force || so_far.due()) {
+        if let Some(recording) =
+            self.recording.as_mut().filter(|so_far| force || so_far.is_watch_due())
+        {
             let report = recording.watch(self.options);
             if let Some(report) = report.map_err(|why| self.file_error(&why))? {
-                self.emit(Event::Reported(&Value::from(self.name.as_str()), &report));
+                self.emit(HistoryCheckEvent::Reported(
+                    &Value::from(self.file_name.as_str()),
+                    &report,
+                ));
             }
         }
         Ok(self.tally.violated > 0)
@@ -161,32 +171,36 @@ impl<'a> HistoryReader<'a> {
                 "no history found; expected one history per line (see `judge --help` for the \
                  formats)",
             )),
-            Some(recording) if require_complete && !recording.whole() => Err(self.file_error(
-                "the file ends inside a map or list; use `--watch --idle 1` to check the \
+            Some(recording) if require_complete && !recording.is_complete() => Err(self
+                .file_error(
+                    "the file ends inside a map or list; use `--watch --idle 1` to check the \
                  incomplete history",
-            )),
+                )),
             Some(recording) if recording.events() == 0 => {
                 Err(self.file_error("no history found: no client invokes an operation"))
             }
             Some(recording) => {
                 let report = recording.judge(self.options).map_err(|why| self.file_error(&why))?;
-                self.emit(Event::Reported(&Value::from(self.name.as_str()), &report));
+                self.emit(HistoryCheckEvent::Reported(
+                    &Value::from(self.file_name.as_str()),
+                    &report,
+                ));
                 Ok(())
             }
         }
     }
 
-    fn emit(&mut self, event: Event<'_>) {
+    fn emit(&mut self, event: HistoryCheckEvent<'_>) {
         self.tally.add(event);
         (self.on_event)(event);
     }
 
     fn file_error(&self, why: &str) -> Error {
-        Error::data(format!("{}: {why}", self.name))
+        Error::invalid_data(format!("{}: {why}", self.file_name))
     }
 }
 
-fn decode_line(line: &Line) -> Result<&str, String> {
+fn decode_line(line: &RawLine) -> Result<&str, String> {
     let bytes = line
         .as_ref()
         .ok_or_else(|| format!("the line is longer than {} MB", LINE_BYTES_MAX >> 20))?;
@@ -195,7 +209,7 @@ fn decode_line(line: &Line) -> Result<&str, String> {
 }
 
 /// Parses a JSONL line. Returns `None` if it is blank.
-fn parse_jsonl_line(line: &Line, options: &Options) -> Result<Option<recorded::Line>, String> {
+fn parse_jsonl_line(line: &RawLine, options: &Options) -> Result<Option<recorded::Line>, String> {
     match decode_line(line)?.trim() {
         "" => Ok(None),
         text => recorded::line(text, options).map(Some),

@@ -22,33 +22,33 @@ pub(super) const LINE_BYTES_MAX: u64 = 256 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A line, including its terminator if it has one, or `None` if the line is too long.
-pub(super) type Line = Option<Vec<u8>>;
+pub(super) type RawLine = Option<Vec<u8>>;
 
 /// Returns the lines of a file. If `idle` is set, waits up to that long for the file to grow at
 /// each end of file.
-pub(super) fn lines(
+pub(super) fn read_lines(
     path: &Path,
     idle: Option<Duration>,
-) -> Result<impl Iterator<Item = Result<Line, Error>>, Error> {
+) -> Result<impl Iterator<Item = Result<RawLine, Error>>, Error> {
     let to_error = |error: io::Error| match error.kind() {
         // The gzip decoder reports corrupt input with these error kinds.
         ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
-            Error::data(format!("{}: {error}", path.display()))
+            Error::invalid_data(format!("{}: {error}", path.display()))
         }
-        _ => Error::input(path, &error),
+        _ => Error::unreadable_input(path, &error),
     };
-    let mut text = open(path, idle).map_err(to_error)?;
+    let mut text = open_history_file(path, idle).map_err(to_error)?;
     Ok(std::iter::from_fn(move || read_line(&mut text).map_err(to_error).transpose()))
 }
 
-fn open(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn BufRead>> {
+fn open_history_file(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn BufRead>> {
     let mut bytes: Box<dyn Read> = if path == Path::new("-") {
         Box::new(io::stdin().lock())
     } else {
         let file = File::open(path)?;
         match idle {
-            Some(idle) if file.metadata()?.is_file() => {
-                Box::new(FollowedFile { file, path: path.to_path_buf(), idle })
+            Some(idle_timeout) if file.metadata()?.is_file() => {
+                Box::new(FollowedFile { file, path: path.to_path_buf(), idle_timeout })
             }
             _ => Box::new(file),
         }
@@ -58,13 +58,13 @@ fn open(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn BufRead>> {
     let is_gzip = head == [0x1f, 0x8b];
     let bytes = BufReader::new(Cursor::new(head).chain(bytes));
     if is_gzip {
-        text::decoded(BufReader::new(MultiGzDecoder::new(bytes)))
+        text::utf8_reader(BufReader::new(MultiGzDecoder::new(bytes)))
     } else {
-        text::decoded(bytes)
+        text::utf8_reader(bytes)
     }
 }
 
-fn read_line(text: &mut impl BufRead) -> io::Result<Option<Line>> {
+fn read_line(text: &mut impl BufRead) -> io::Result<Option<RawLine>> {
     let mut line = Vec::new();
     let read = text.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
     if read as u64 == LINE_BYTES_MAX && line.last() != Some(&b'\n') {
@@ -75,17 +75,17 @@ fn read_line(text: &mut impl BufRead) -> io::Result<Option<Line>> {
     Ok((read > 0).then_some(Some(line)))
 }
 
-/// A file whose reads wait at end of file for more data, for up to `idle`.
+/// A file whose reads wait at end of file for more data, for up to `idle_timeout`.
 struct FollowedFile {
     file: File,
     path: PathBuf,
-    idle: Duration,
+    idle_timeout: Duration,
 }
 
 impl Read for FollowedFile {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let since = Instant::now();
-        while !into.is_empty() && !self.idle.is_zero() {
+        while !into.is_empty() && !self.idle_timeout.is_zero() {
             let read = self.file.read(into)?;
             if read > 0 {
                 return Ok(read);
@@ -103,11 +103,11 @@ impl Read for FollowedFile {
                     "the file was truncated while it was being watched",
                 ));
             }
-            if since.elapsed() < self.idle {
+            if since.elapsed() < self.idle_timeout {
                 std::thread::sleep(POLL_INTERVAL);
             } else {
                 // Make later reads return end of file immediately.
-                self.idle = Duration::ZERO;
+                self.idle_timeout = Duration::ZERO;
             }
         }
         Ok(0)

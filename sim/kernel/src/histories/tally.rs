@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// A verdict or error produced while reading a history file.
 #[derive(Clone, Copy, Debug)]
-pub enum Event<'a> {
+pub enum HistoryCheckEvent<'a> {
     /// The verdict on a JSONL line of a register, key-value, log or kafka model.
     Judged(&'a History, &'a Judgement),
     /// The verdict on any other history, with its id: the file name, or the JSON value given in its
@@ -20,41 +20,41 @@ pub enum Event<'a> {
 /// The number of histories, by verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Tally {
+pub struct HistoryTally {
     /// The number of histories checked.
-    pub judged: usize,
+    pub checked: usize,
     /// Histories that satisfy a property weaker than linearizability, and were checked only for
     /// that property.
-    pub valid: usize,
+    pub weakly_valid: usize,
     /// Histories with a violation.
     pub violated: usize,
     /// Histories for which the check was inconclusive.
-    pub unknown: usize,
+    pub inconclusive: usize,
     /// JSONL lines that could not be read.
-    pub bad: usize,
+    pub bad_lines: usize,
 }
 
-impl Tally {
-    pub(super) fn add(&mut self, event: Event<'_>) {
+impl HistoryTally {
+    pub(super) fn add(&mut self, event: HistoryCheckEvent<'_>) {
         match event {
-            Event::Judged(_, judgement) => self.count(judgement.verdict),
-            Event::Reported(_, report) => {
-                self.count(report.ruling);
-                self.valid += usize::from(report.verdict != report.ruling.word());
+            HistoryCheckEvent::Judged(_, judgement) => self.count_ruling(judgement.verdict),
+            HistoryCheckEvent::Reported(_, report) => {
+                self.count_ruling(report.ruling);
+                self.weakly_valid += usize::from(report.verdict != report.ruling.as_str());
             }
-            Event::BadLine(_) => self.bad += 1,
+            HistoryCheckEvent::BadLine(_) => self.bad_lines += 1,
         }
     }
 
-    fn count(&mut self, ruling: Ruling) {
-        self.judged += 1;
+    fn count_ruling(&mut self, ruling: Ruling) {
+        self.checked += 1;
         self.violated += usize::from(ruling == Ruling::Violated);
-        self.unknown += usize::from(ruling == Ruling::Unknown);
+        self.inconclusive += usize::from(ruling == Ruling::Unknown);
     }
 
     /// The lowest non-zero exit code that applies.
     pub fn exit_code(&self) -> i32 {
-        match (self.violated, self.unknown, self.bad) {
+        match (self.violated, self.inconclusive, self.bad_lines) {
             (1.., ..) => exit::SAFETY,
             (_, 1.., _) => exit::VACUOUS,
             (.., 1..) => exit::DATA,
@@ -69,8 +69,9 @@ mod tests {
 
     #[test]
     fn lowest_nonzero_exit_code_wins() {
-        let code = |violated, unknown, bad| {
-            Tally { violated, unknown, bad, ..Tally::default() }.exit_code()
+        let code = |violated, inconclusive, bad_lines| {
+            HistoryTally { violated, inconclusive, bad_lines, ..HistoryTally::default() }
+                .exit_code()
         };
         assert_eq!([code(0, 0, 0), code(0, 0, 2), code(0, 1, 2), code(1, 1, 2)], [0, 65, 6, 1]);
     }

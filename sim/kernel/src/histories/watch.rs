@@ -20,7 +20,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const READ_AHEAD_LINES: usize = 64;
 
 /// Reads until a violation is found or the history ends.
-pub(super) fn watch(
+pub(super) fn check_while_reading(
     file: &Path,
     idle: Duration,
     mut reader: HistoryReader<'_>,
@@ -28,12 +28,12 @@ pub(super) fn watch(
     let (send, lines) = sync_channel(READ_AHEAD_LINES);
     let path = file.to_path_buf();
     // This thread may block indefinitely, so it is not joined. It ends when the process exits.
-    std::thread::spawn(move || match source::lines(&path, Some(idle)) {
+    std::thread::spawn(move || match source::read_lines(&path, Some(idle)) {
         Ok(mut lines) => lines.all(|line| send.send(line).is_ok()),
         Err(failure) => send.send(Err(failure)).is_ok(),
     });
     let mut next_check = Instant::now() + CHECK_INTERVAL_MIN;
-    while !reader.is_closed() {
+    while !reader.is_operation_list_closed() {
         match lines.recv_timeout(CHECK_INTERVAL_MIN) {
             Ok(line) => match line? {
                 Some(partial) if partial.last() != Some(&b'\n') => {

@@ -4,10 +4,10 @@
 //!
 //! Incidents are run like any other scenario.
 
-use seed::doc::{Doc, Reader};
+use seed::doc::{SettingsReader, TomlDoc};
 use seed::scenario::Incident;
 
-use super::{INCIDENTS, Library, LoadError};
+use super::{INCIDENTS_DIR, Library, LoadError};
 
 /// A published incident, with the scenarios that reproduce and fix it.
 #[derive(Clone, Debug)]
@@ -26,15 +26,15 @@ impl Library {
     /// Returns all incidents, sorted by symptom and then by name.
     pub fn incidents(&self) -> Result<Vec<IncidentEntry>, LoadError> {
         let mut all = Vec::new();
-        for name in self.names(INCIDENTS, &self.registry.scenarios) {
-            let (file, text) = self.read_named(INCIDENTS, &self.registry.scenarios, &name)?;
-            let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
-            let mut reader = Reader::new(&doc);
+        for name in self.names_in(INCIDENTS_DIR, &self.registry.scenarios) {
+            let (file, text) = self.read_named(INCIDENTS_DIR, &self.registry.scenarios, &name)?;
+            let doc = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
+            let mut reader = SettingsReader::new(&doc);
             let Some(report) = Incident::read(&mut reader) else { continue };
-            let symptoms = reader.many("shows", "symptoms");
-            let cure = reader.one("shows", "cure").unwrap_or_default();
+            let symptoms = reader.read_list("shows", "symptoms");
+            let cure = reader.read_scalar("shows", "cure").unwrap_or_default();
             if symptoms.is_empty() || cure.is_empty() {
-                reader.problem("shows", "an incident needs `symptoms` and a `cure`");
+                reader.add_problem("shows", "an incident needs `symptoms` and a `cure`");
             }
             if !reader.problems.is_empty() {
                 return Err(LoadError::Data(reader.problems));

@@ -13,23 +13,27 @@ use std::path::Path;
 
 use host::text::is_toml;
 
-use super::{Library, LoadError, hint, read};
-use seed::doc::{Doc, Item, Problem, Value};
+use super::{Library, LoadError, read_text_file, unknown_name_hint};
+use seed::doc::{LocatedValue, Problem, RawValue, TomlDoc};
 
 /// The keys that describe one particular scenario, and are not inherited.
-const NOT_INHERITED: [&str; 7] =
+const NON_INHERITED_KEYS: [&str; 7] =
     ["title", "about", "varies", "sibling_of", "shows", "claim", "incident"];
 /// The arrays of tables that are inherited entry by entry.
-const LISTS: [&str; 2] = ["workload", "fault"];
+const INHERITED_ARRAYS: [&str; 2] = ["workload", "fault"];
 /// The maximum length of a `like` chain. It keeps scenarios readable, and detects cycles.
-const DEPTH_MAX: usize = 8;
+const LIKE_DEPTH_MAX: usize = 8;
 
 impl Library {
     /// Merges into `doc` everything that it inherits through `like`.
-    pub(super) fn resolve_like(&self, doc: Doc, name_or_path: &str) -> Result<Doc, LoadError> {
+    pub(super) fn resolve_inheritance(
+        &self,
+        doc: TomlDoc,
+        name_or_path: &str,
+    ) -> Result<TomlDoc, LoadError> {
         let mut layers = vec![doc];
         let mut current = name_or_path.to_string();
-        while let Some(Item { value: Value::One(other), place }) =
+        while let Some(LocatedValue { value: RawValue::One(other), place }) =
             layers.last().and_then(|doc| doc.get("like")).cloned()
         {
             let error = |text| {
@@ -37,49 +41,52 @@ impl Library {
                 let key = "like".to_string();
                 LoadError::Data(vec![Problem { place, key, text }])
             };
-            if layers.len() > DEPTH_MAX {
+            if layers.len() > LIKE_DEPTH_MAX {
                 return Err(error(format!(
-                    "more than {DEPTH_MAX} levels of `like`; check for a cycle"
+                    "more than {LIKE_DEPTH_MAX} levels of `like`; check for a cycle"
                 )));
             }
             let file = if is_toml(&other) { other.clone() } else { format!("{other}.toml") };
             let adjacent = Path::new(&current).with_file_name(file);
             let (file, text) = if is_toml(&current) && adjacent.is_file() {
                 current = adjacent.display().to_string();
-                (current.clone(), read(&adjacent)?)
+                (current.clone(), read_text_file(&adjacent)?)
             } else {
                 current.clone_from(&other);
                 let names = self.scenario_names();
                 self.read_named("scenarios", &self.registry.scenarios, &other).map_err(|_| {
-                    error(format!("unknown scenario `{other}`{}", hint(&other, &names)))
+                    error(format!(
+                        "unknown scenario `{other}`{}",
+                        unknown_name_hint(&other, &names)
+                    ))
                 })?
             };
-            layers.push(Doc::parse(&file, &text, "").map_err(LoadError::Data)?);
+            layers.push(TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?);
         }
         let first = layers.pop().expect("there is at least one layer");
-        Ok(layers.into_iter().rev().fold(first, inherit))
+        Ok(layers.into_iter().rev().fold(first, merge_over_base))
     }
 }
 
 /// Merges the `derived` document over the `base` that it is `like`.
-fn inherit(mut base: Doc, mut derived: Doc) -> Doc {
-    NOT_INHERITED.iter().for_each(|key| base.forget(key));
-    for list in LISTS {
-        if matches!(derived.get(list), Some(Item { value: Value::Many(none), .. }) if none.is_empty())
+fn merge_over_base(mut base: TomlDoc, mut derived: TomlDoc) -> TomlDoc {
+    NON_INHERITED_KEYS.iter().for_each(|key| base.remove(key));
+    for list in INHERITED_ARRAYS {
+        if matches!(derived.get(list), Some(LocatedValue { value: RawValue::Many(none), .. }) if none.is_empty())
         {
-            derived.forget(list);
-            base.forget(list);
+            derived.remove(list);
+            base.remove(list);
         }
-        for i in 0..derived.count(list) {
+        for i in 0..derived.count_tables(list) {
             if derived.get(&format!("{list}.{i}.kind")).is_some() {
-                base.forget(&format!("{list}.{i}"));
+                base.remove(&format!("{list}.{i}"));
             }
         }
     }
     for (table, opposite) in
         [("cluster.config", "cluster.draw"), ("cluster.draw", "cluster.config")]
     {
-        derived.children(table).iter().for_each(|key| base.forget(&format!("{opposite}.{key}")));
+        derived.children(table).iter().for_each(|key| base.remove(&format!("{opposite}.{key}")));
     }
     base.merge(derived);
     base
@@ -89,28 +96,28 @@ fn inherit(mut base: Doc, mut derived: Doc) -> Doc {
 mod tests {
     use super::*;
 
-    const SWARM: &str = "title = 'a'\n[cluster]\nhosts = 5\n[cluster.draw]\nreads = ['index', 'lease']\n\
+    const BASE_SCENARIO_TOML: &str = "title = 'a'\n[cluster]\nhosts = 5\n[cluster.draw]\nreads = ['index', 'lease']\n\
         [[workload]]\nkind = 'kv_write'\ncount = 9\n[[fault]]\nkind = 'crash'\nlasts = '1s'\n\
         [[fault]]\nkind = 'pause'\nlasts = '2s'\n[shows]\nsymptoms = ['acks >= 1']\n";
 
-    /// Returns the keys and values of `text` merged over `SWARM`.
-    fn merged(text: &str) -> Vec<(String, Value)> {
-        let doc = |text: &str| Doc::parse("x.toml", text, "").unwrap();
-        let doc = inherit(doc(SWARM), doc(text));
+    /// Returns the keys and values of `text` merged over `BASE_SCENARIO_TOML`.
+    fn inherited_values(text: &str) -> Vec<(String, RawValue)> {
+        let doc = |text: &str| TomlDoc::parse("x.toml", text, "").unwrap();
+        let doc = merge_over_base(doc(BASE_SCENARIO_TOML), doc(text));
         doc.keys().map(|key| (key.to_string(), doc.get(key).unwrap().value.clone())).collect()
     }
 
-    fn value(all: &[(String, Value)], key: &str) -> Option<String> {
+    fn find_value(all: &[(String, RawValue)], key: &str) -> Option<String> {
         match &all.iter().find(|(k, _)| k == key)?.1 {
-            Value::One(text) => Some(text.clone()),
-            Value::Many(texts) => Some(texts.join(",")),
+            RawValue::One(text) => Some(text.clone()),
+            RawValue::Many(texts) => Some(texts.join(",")),
         }
     }
 
     #[test]
     fn given_keys_override_and_others_are_inherited() {
-        let all = merged("title = 'b'\n[cluster]\nhosts = 3\n[[workload]]\ncount = 1\n");
-        let of = |key| value(&all, key);
+        let all = inherited_values("title = 'b'\n[cluster]\nhosts = 3\n[[workload]]\ncount = 1\n");
+        let of = |key| find_value(&all, key);
         assert_eq!(of("cluster.hosts").as_deref(), Some("3"));
         assert_eq!(of("cluster.draw.reads").as_deref(), Some("index,lease"));
         assert_eq!(of("workload.0.kind").as_deref(), Some("kv_write"));
@@ -121,13 +128,13 @@ mod tests {
 
     #[test]
     fn entry_with_kind_replaces_and_empty_list_removes() {
-        let all = merged("[cluster.config]\nreads = 'lease'\n[[fault]]\nkind = 'stop'\n");
-        let of = |key| value(&all, key);
+        let all = inherited_values("[cluster.config]\nreads = 'lease'\n[[fault]]\nkind = 'stop'\n");
+        let of = |key| find_value(&all, key);
         assert_eq!((of("fault.0.kind").as_deref(), of("fault.0.lasts")), (Some("stop"), None));
         assert_eq!(of("fault.1.kind").as_deref(), Some("pause"));
         assert_eq!(of("cluster.draw.reads"), None);
-        let none = merged("fault = []\n");
+        let none = inherited_values("fault = []\n");
         assert!(none.iter().all(|(key, _)| !key.starts_with("fault")), "{none:?}");
-        assert!(value(&none, "workload.0.kind").is_some());
+        assert!(find_value(&none, "workload.0.kind").is_some());
     }
 }

@@ -3,44 +3,44 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use seed::outcome::{Class, Outcome, exit};
+use seed::outcome::{FailureClass, Outcome, exit};
 use seed::plan::{Plan, When};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::strategy::{Case, FailingCase, Failure, Judge, shrink};
-use super::trial::Trial;
+use super::strategy::{FailingCase, Failure, ShrinkCase, ShrinkJudge, shrink};
+use super::trial::CandidateRunner;
 use crate::error::Error;
-use crate::parallel::Stop;
+use crate::parallel::ShouldStopFn;
 use crate::session::Session;
 
 /// How much later than the original a candidate may fail.
-const GRACE_NS: u64 = 500_000_000;
+const FAILURE_DELAY_MAX_NS: u64 = 500_000_000;
 
 /// The limits of a search.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Budget {
+pub struct ShrinkBudget {
     /// No candidate starts after this time.
-    pub until: Instant,
+    pub deadline: Instant,
     /// The maximum number of candidates.
-    pub runs: u64,
+    pub runs_max: u64,
     /// The number of candidates to run concurrently.
     pub jobs: usize,
 }
 
-impl Budget {
+impl ShrinkBudget {
     /// Creates a budget of `time` from now on `jobs` threads, with no limit on the number of
     /// candidates.
-    pub fn new(time: Duration, jobs: usize) -> Budget {
-        Budget { until: Instant::now() + time, runs: u64::MAX, jobs }
+    pub fn new(time: Duration, jobs: usize) -> ShrinkBudget {
+        ShrinkBudget { deadline: Instant::now() + time, runs_max: u64::MAX, jobs }
     }
 }
 
 /// The size of a failing run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Size {
+pub struct FailingRunSize {
     /// The number of faults in the plan.
     pub faults: usize,
     /// The number of client operations.
@@ -49,24 +49,24 @@ pub struct Size {
     pub virtual_ns: u64,
 }
 
-impl Size {
+impl FailingRunSize {
     /// The size of this run.
-    pub fn of(seen: &FailingCase) -> Size {
+    pub fn of(seen: &FailingCase) -> FailingRunSize {
         let (faults, ops) = seen.size();
-        Size { faults, ops, virtual_ns: seen.virtual_ns }
+        FailingRunSize { faults, ops, virtual_ns: seen.virtual_ns }
     }
 }
 
 /// A step of the strategy that made the plan smaller.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Step {
+pub struct ShrinkStep {
     /// The step's name, such as "fewer faults".
     pub name: &'static str,
     /// The size of the failing run after this step.
-    pub size: Size,
+    pub size_after: FailingRunSize,
     /// The number of runs since the search began.
-    pub runs: u64,
+    pub runs_so_far: u64,
 }
 
 /// The intermediate or final result of shrinking a seed.
@@ -80,20 +80,20 @@ pub struct ShrinkResult {
     /// The failure that the seed and every accepted candidate produce.
     pub failure: Failure,
     /// The size before shrinking.
-    pub original: Size,
+    pub original_size: FailingRunSize,
     /// The smallest failing case found.
-    pub best: FailingCase,
+    pub smallest_case: FailingCase,
     /// The steps that made the plan smaller.
-    pub steps: Vec<Step>,
+    pub steps: Vec<ShrinkStep>,
     /// The number of runs, including the replay of the original.
     pub runs: u64,
     /// Whether the budget ran out, or the search was stopped, before the strategy had finished.
-    pub cut_short: bool,
+    pub stopped_early: bool,
 }
 
 /// A failing seed whose faults, replayed as an exact plan, reproduce the failure.
 pub struct Shrinker {
-    trial: Trial,
+    runner: CandidateRunner,
     result: ShrinkResult,
 }
 
@@ -108,15 +108,15 @@ impl Shrinker {
         failure: Failure,
     ) -> Result<Shrinker, Error> {
         let seed = options.seed;
-        let mut trial = Trial {
+        let mut runner = CandidateRunner {
             scenario: scenario.clone(),
             registry: session.registry,
-            base: Options { plan: None, ..options.clone() },
-            failure: failure.clone(),
-            verdict: outcome.verdict,
+            base_options: Options { plan: None, ..options.clone() },
+            expected_failure: failure.clone(),
+            original_verdict: outcome.verdict,
             deadline_ns: None,
         };
-        let best = trial.try_case(&exact_case(options, outcome)).ok_or_else(|| {
+        let smallest_case = runner.try_case(&exact_replay_case(options, outcome)).ok_or_else(|| {
             let text = format!(
                 "cannot shrink seed {seed}: replaying its faults does not reproduce the failure; \
                  check its determinism with `verify`"
@@ -125,23 +125,23 @@ impl Shrinker {
         })?;
         // Safety violations and panics occur at a specific instant, which a smaller plan barely
         // moves.
-        let is_instant = matches!(failure.class, Class::Safety | Class::Panic);
-        trial.deadline_ns = is_instant.then_some(best.virtual_ns + GRACE_NS);
+        let is_instant = matches!(failure.class, FailureClass::Safety | FailureClass::Panic);
+        runner.deadline_ns = is_instant.then_some(smallest_case.virtual_ns + FAILURE_DELAY_MAX_NS);
         let result = ShrinkResult {
             scenario: scenario.clone(),
             seed,
             failure,
-            original: Size::of(&best),
-            best,
+            original_size: FailingRunSize::of(&smallest_case),
+            smallest_case,
             steps: Vec::new(),
             runs: 1,
-            cut_short: false,
+            stopped_early: false,
         };
-        Ok(Shrinker { trial, result })
+        Ok(Shrinker { runner, result })
     }
 
     /// The result before any step.
-    pub fn initial(&self) -> &ShrinkResult {
+    pub fn initial_result(&self) -> &ShrinkResult {
         &self.result
     }
 
@@ -149,36 +149,37 @@ impl Shrinker {
     /// result after each step.
     pub fn run(
         self,
-        budget: Budget,
-        stop: Stop<'_>,
+        budget: ShrinkBudget,
+        stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(&ShrinkResult),
     ) -> ShrinkResult {
-        let Shrinker { trial, result } = self;
-        let start = result.best.clone();
-        let mut search = Search { trial, budget, stop, progress, result };
-        let best = shrink(start, &mut search);
-        ShrinkResult { best, ..search.result }
+        let Shrinker { runner, result } = self;
+        let start = result.smallest_case.clone();
+        let mut search =
+            BudgetedJudge { runner, budget, should_stop: stop, on_progress: progress, result };
+        let smallest_case = shrink(start, &mut search);
+        ShrinkResult { smallest_case, ..search.result }
     }
 }
 
 /// Shrinks a failing seed for `time`, and returns the numbers of remaining faults and operations.
 /// Returns `None` if the seed does not fail, or if its faults do not reproduce the failure.
-pub fn size(
+pub fn shrink_and_measure(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
     time: Duration,
     jobs: usize,
-    stop: Stop<'_>,
+    stop: ShouldStopFn<'_>,
 ) -> Option<(usize, usize)> {
     let outcome = seed::run::run(scenario, session.registry, options).ok()?;
     let failure = Failure::of(&outcome, scenario)?;
     let shrinker = Shrinker::new(session, scenario, options, &outcome, failure).ok()?;
-    Some(shrinker.run(Budget::new(time, jobs), stop, &mut |_| ()).best.size())
+    Some(shrinker.run(ShrinkBudget::new(time, jobs), stop, &mut |_| ()).smallest_case.size())
 }
 
 /// Builds the case that replays exactly the faults that fired in a run.
-fn exact_case(options: &Options, outcome: &Outcome) -> Case {
+fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
     let plan = Plan {
         drawn: Vec::new(),
         exact: outcome.fired.clone(),
@@ -187,32 +188,35 @@ fn exact_case(options: &Options, outcome: &Outcome) -> Case {
         expect: None,
         ..options.plan.clone().unwrap_or_default()
     };
-    Case { plan, weave: options.weave }
+    ShrinkCase { plan, weave: options.weave }
 }
 
-struct Search<'a> {
-    trial: Trial,
+struct BudgetedJudge<'a> {
+    runner: CandidateRunner,
     /// The remaining budget.
-    budget: Budget,
-    stop: Stop<'a>,
-    progress: &'a mut dyn FnMut(&ShrinkResult),
+    budget: ShrinkBudget,
+    should_stop: ShouldStopFn<'a>,
+    on_progress: &'a mut dyn FnMut(&ShrinkResult),
     result: ShrinkResult,
 }
 
-impl Judge for Search<'_> {
+impl ShrinkJudge for BudgetedJudge<'_> {
     fn width(&self) -> usize {
         self.budget.jobs
     }
 
-    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<FailingCase>>> {
+    fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>> {
         let count = cases.len() as u64;
-        if self.budget.runs < count || Instant::now() >= self.budget.until || (self.stop)() {
-            self.result.cut_short = true;
+        if self.budget.runs_max < count
+            || Instant::now() >= self.budget.deadline
+            || (self.should_stop)()
+        {
+            self.result.stopped_early = true;
             return None;
         }
-        self.budget.runs -= count;
+        self.budget.runs_max -= count;
         self.result.runs += count;
-        let trial = &self.trial;
+        let trial = &self.runner;
         if let [case] = cases {
             return Some(vec![trial.try_case(case)]);
         }
@@ -223,13 +227,17 @@ impl Judge for Search<'_> {
         }))
     }
 
-    fn events(&mut self, case: &Case) -> Vec<(usize, When)> {
-        self.trial.triggers(case)
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+        self.runner.infer_event_triggers(case)
     }
 
     fn improved(&mut self, name: &'static str, best: &FailingCase) {
-        self.result.best = best.clone();
-        self.result.steps.push(Step { name, size: Size::of(best), runs: self.result.runs });
-        (self.progress)(&self.result);
+        self.result.smallest_case = best.clone();
+        self.result.steps.push(ShrinkStep {
+            name,
+            size_after: FailingRunSize::of(best),
+            runs_so_far: self.result.runs,
+        });
+        (self.on_progress)(&self.result);
     }
 }

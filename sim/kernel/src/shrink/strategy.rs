@@ -1,6 +1,6 @@
 //! The search for the smallest plan that fails in the same way.
 //!
-//! The strategy runs nothing itself: a [`Judge`] runs the candidates and reports which still fail.
+//! The strategy runs nothing itself: a [`ShrinkJudge`] runs the candidates and reports which still fail.
 //! The steps are:
 //!
 //! 1. Turn off latency jitter, and end the load phase early.
@@ -22,20 +22,20 @@ mod narrow;
 use std::collections::BTreeSet;
 
 use seed::Time;
-use seed::outcome::{Class, Outcome};
-use seed::plan::{Fired, LatencyMode, Mask, Op, Plan, When};
+use seed::outcome::{FailureClass, Outcome};
+use seed::plan::{FiredFault, LatencyMode, Mask, Op, Plan, When};
 use seed::scenario::{Scenario, Symptom};
 
 /// While a plan has more (faults, operations) than this, dropping is retried under other
 /// interleavings before triggers and numbers are simplified.
-const FIRST_PASS_GOAL: (usize, usize) = (10, 50);
+const FIRST_PASS_TARGET_SIZE: (usize, usize) = (10, 50);
 /// A plan with at most this many (faults, operations) needs no second pass of dropping.
-const SECOND_PASS_GOAL: (usize, usize) = (3, 12);
+const SECOND_PASS_TARGET_SIZE: (usize, usize) = (3, 12);
 /// The number of interleavings to try per candidate in each round of dropping, for the first and
 /// the second pass.
-const ROUNDS: [&[usize]; 2] = [&[1, 4, 16], &[4, 16]];
+const INTERLEAVINGS_PER_ROUND: [&[usize]; 2] = [&[1, 4, 16], &[4, 16]];
 /// The number of other interleavings used to compare an event trigger with a fixed time.
-const INTERLEAVINGS: usize = 4;
+const ROBUSTNESS_INTERLEAVINGS: usize = 4;
 
 /// The identity of a failure: the check that failed, and the class.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub struct Failure {
     /// The name of the check, or `kernel`.
     pub check: String,
     /// The class of the failure, such as safety or liveness.
-    pub class: Class,
+    pub class: FailureClass,
 }
 
 impl Failure {
@@ -57,7 +57,7 @@ impl Failure {
         };
         let Some(class) = outcome.class else {
             let shown = outcome.violations.iter().find(|v| expected(&v.check))?;
-            return Some(Failure { check: shown.check.clone(), class: Class::Safety });
+            return Some(Failure { check: shown.check.clone(), class: FailureClass::Safety });
         };
         let unexpected = outcome.violations.iter().find(|v| !expected(&v.check));
         Some(Failure { check: unexpected.map_or("kernel".into(), |v| v.check.clone()), class })
@@ -67,7 +67,7 @@ impl Failure {
 /// If `fault` was triggered by an event, returns a trigger for the last such event on one of the
 /// fault's own hosts before it fired. `outcome` must have a full trace, and `from` is the start of
 /// the load phase.
-pub fn waited(outcome: &Outcome, fault: &Fired, from: Time) -> Option<When> {
+pub fn infer_event_trigger(outcome: &Outcome, fault: &FiredFault, from: Time) -> Option<When> {
     let (word, _) = fault.trigger.split_once(" #")?;
     let last_event = |host: &String| {
         let events = outcome.trace.iter().filter(|l| l.word == word && l.host == *host);
@@ -82,7 +82,7 @@ pub fn waited(outcome: &Outcome, fault: &Fired, from: Time) -> Option<When> {
 
 /// A plan and the interleaving under which it runs.
 #[derive(Clone, Debug, Default)]
-pub struct Case {
+pub struct ShrinkCase {
     /// The plan, which has only exact faults and no random choices.
     pub plan: Plan,
     /// The interleaving.
@@ -93,7 +93,7 @@ pub struct Case {
 #[derive(Clone, Debug, Default)]
 pub struct FailingCase {
     /// The plan and interleaving that failed.
-    pub case: Case,
+    pub case: ShrinkCase,
     /// The client operations that were issued before the run ended.
     pub asked: BTreeSet<Op>,
     /// An upper bound on the length of the load phase, in nanoseconds.
@@ -112,73 +112,75 @@ impl FailingCase {
 }
 
 /// Runs candidates for the shrinking strategy.
-pub trait Judge {
+pub trait ShrinkJudge {
     /// The preferred number of cases to run concurrently.
     fn width(&self) -> usize;
     /// Runs the cases, and returns `Some` for each that reproduces the failure. Returns `None` once
     /// the budget is exhausted.
-    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<FailingCase>>>;
+    fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>>;
     /// Returns event triggers that could replace the fixed times of planned faults, with the index
     /// of each fault.
-    fn events(&mut self, case: &Case) -> Vec<(usize, When)>;
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)>;
     /// Called when a step of the strategy has made the plan smaller.
     fn improved(&mut self, step: &'static str, best: &FailingCase);
 }
 
 /// Shrinks a failing case until no step improves it or the budget is exhausted.
-pub fn shrink(start: FailingCase, judge: &mut dyn Judge) -> FailingCase {
+pub fn shrink(start: FailingCase, judge: &mut dyn ShrinkJudge) -> FailingCase {
     let mut work = ShrinkState {
-        best: start,
+        smallest_case: start,
         known_ops: BTreeSet::new(),
         judge,
         out_of_budget: false,
-        interleavings: 1,
+        interleavings_per_case: 1,
     };
-    work.step("calm weather", ShrinkState::remove_jitter);
-    work.step("shorter load", ShrinkState::shorten_load);
-    for (rounds, goal) in ROUNDS.into_iter().zip([FIRST_PASS_GOAL, SECOND_PASS_GOAL]) {
+    work.run_step("calm weather", ShrinkState::remove_jitter);
+    work.run_step("shorter load", ShrinkState::shorten_load);
+    for (rounds, goal) in
+        INTERLEAVINGS_PER_ROUND.into_iter().zip([FIRST_PASS_TARGET_SIZE, SECOND_PASS_TARGET_SIZE])
+    {
         let mut improved = false;
         for interleavings in rounds {
-            let (faults, ops) = work.best.size();
+            let (faults, ops) = work.smallest_case.size();
             if *interleavings == 1 || faults > goal.0 || ops > goal.1 {
-                work.interleavings = *interleavings;
+                work.interleavings_per_case = *interleavings;
                 improved |= work.drop_faults_and_ops();
             }
         }
-        work.interleavings = 1;
-        if improved || goal == FIRST_PASS_GOAL {
-            work.step("calm weather", ShrinkState::remove_jitter);
+        work.interleavings_per_case = 1;
+        if improved || goal == FIRST_PASS_TARGET_SIZE {
+            work.run_step("calm weather", ShrinkState::remove_jitter);
             // Look for triggers before rounding, which moves a fault away from its event.
-            work.step("events for times", ShrinkState::use_event_triggers);
-            work.step("rounder numbers", ShrinkState::simplify_values);
+            work.run_step("events for times", ShrinkState::use_event_triggers);
+            work.run_step("rounder numbers", ShrinkState::simplify_values);
         }
     }
-    work.best
+    work.smallest_case
 }
 
 struct ShrinkState<'a> {
-    best: FailingCase,
+    smallest_case: FailingCase,
     /// Every operation that any best run so far has issued. An operation mask is built over this
     /// set.
     known_ops: BTreeSet<Op>,
-    judge: &'a mut dyn Judge,
+    judge: &'a mut dyn ShrinkJudge,
     out_of_budget: bool,
     /// The number of interleavings under which each candidate is tried.
-    interleavings: usize,
+    interleavings_per_case: usize,
 }
 
 impl ShrinkState<'_> {
     /// Runs a step, and notifies the judge if it improved the plan. Returns whether it did.
-    fn step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> bool) -> bool {
+    fn run_step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> bool) -> bool {
         let improved = !self.out_of_budget && act(self);
         if improved {
-            self.judge.improved(name, &self.best);
+            self.judge.improved(name, &self.smallest_case);
         }
         improved
     }
 
     /// Repeats a step while it improves the plan, at most `limit` times.
-    fn repeat(&mut self, limit: usize, step: impl Fn(&mut Self) -> bool) -> bool {
+    fn repeat_while_improving(&mut self, limit: usize, step: impl Fn(&mut Self) -> bool) -> bool {
         (0..limit).take_while(|_| step(self)).count() > 0
     }
 
@@ -186,8 +188,8 @@ impl ShrinkState<'_> {
     fn drop_faults_and_ops(&mut self) -> bool {
         let mut improved = false;
         loop {
-            improved |= self.step("fewer faults", ShrinkState::drop_faults);
-            if !self.step("fewer operations", ShrinkState::drop_ops) {
+            improved |= self.run_step("fewer faults", ShrinkState::drop_faults);
+            if !self.run_step("fewer operations", ShrinkState::drop_ops) {
                 return improved;
             }
             improved = true;
@@ -197,16 +199,17 @@ impl ShrinkState<'_> {
     /// Adopts the first of `plans` that reproduces the failure as the new best, and returns its
     /// index.
     fn adopt_first_failing(&mut self, plans: Vec<Plan>) -> Option<usize> {
-        let current = self.best.case.weave;
-        let others = (0..).filter(|w| *w != current).take(self.interleavings - 1);
+        let current = self.smallest_case.case.weave;
+        let others = (0..).filter(|w| *w != current).take(self.interleavings_per_case - 1);
         let all: Vec<u64> = std::iter::once(current).chain(others).collect();
         let cases_for = |(i, plan): (usize, Plan)| {
-            let one = |w: &u64| (i, Case { plan: plan.clone(), weave: *w });
+            let one = |w: &u64| (i, ShrinkCase { plan: plan.clone(), weave: *w });
             all.iter().map(one).collect::<Vec<_>>()
         };
-        let cases: Vec<(usize, Case)> = plans.into_iter().enumerate().flat_map(cases_for).collect();
+        let cases: Vec<(usize, ShrinkCase)> =
+            plans.into_iter().enumerate().flat_map(cases_for).collect();
         for batch in cases.chunks(self.judge.width().max(1)) {
-            let candidates: Vec<Case> = batch.iter().map(|(_, case)| case.clone()).collect();
+            let candidates: Vec<ShrinkCase> = batch.iter().map(|(_, case)| case.clone()).collect();
             let Some(results) = self.judge.judge(&candidates) else {
                 self.out_of_budget = true;
                 return None;
@@ -214,7 +217,7 @@ impl ShrinkState<'_> {
             let winner =
                 results.into_iter().zip(batch).find_map(|(results, (i, _))| Some((results?, *i)));
             if let Some((results, i)) = winner {
-                self.best = results;
+                self.smallest_case = results;
                 return Some(i);
             }
         }
@@ -226,21 +229,21 @@ impl ShrinkState<'_> {
         self.adopt_first_failing(vec![plan]).is_some()
     }
 
-    fn plan(&self) -> Plan {
-        self.best.case.plan.clone()
+    fn best_plan(&self) -> Plan {
+        self.smallest_case.case.plan.clone()
     }
 
     fn remove_jitter(&mut self) -> bool {
-        let plan = self.plan();
+        let plan = self.best_plan();
         plan.sky != LatencyMode::Calm && self.try_adopt(Plan { sky: LatencyMode::Calm, ..plan })
     }
 
     /// Tries to end the load phase after an eighth, a quarter, a half or three quarters of its
     /// length.
     fn shorten_load(&mut self) -> bool {
-        self.repeat(usize::MAX, |work| {
-            let plan = work.plan();
-            let load = work.best.load;
+        self.repeat_while_improving(usize::MAX, |work| {
+            let plan = work.best_plan();
+            let load = work.smallest_case.load;
             let shorter = [1, 2, 4, 6].map(|n| Some(load / 8 * n).filter(|ns| *ns > 1_000_000));
             let plans = shorter.into_iter().flatten();
             let plans = plans.map(|ns| Plan { load: Some(ns), ..plan.clone() }).collect();
@@ -249,15 +252,16 @@ impl ShrinkState<'_> {
     }
 
     fn drop_faults(&mut self) -> bool {
-        let faults = self.plan().exact;
-        let build = |plan: &Plan, faults: &[Fired]| Plan { exact: faults.to_vec(), ..plan.clone() };
-        self.reduce(faults, &build, &|_, _| true)
+        let faults = self.best_plan().exact;
+        let build =
+            |plan: &Plan, faults: &[FiredFault]| Plan { exact: faults.to_vec(), ..plan.clone() };
+        self.delta_debug(faults, &build, &|_, _| true)
     }
 
     /// Drops whole clients first, then single operations.
     fn drop_ops(&mut self) -> bool {
         // An operation that a `Mask::Keeps` omits is never issued, and all others are in this set.
-        self.known_ops.extend(self.best.asked.iter().copied());
+        self.known_ops.extend(self.smallest_case.asked.iter().copied());
         let known = self.known_ops.clone();
         let build = |plan: &Plan, groups: &[BTreeSet<Op>]| {
             let kept = groups.iter().flatten().copied().collect();
@@ -265,23 +269,23 @@ impl ShrinkState<'_> {
         };
         // Operations that the run no longer issues can be dropped without testing.
         let was_issued = |op: &BTreeSet<Op>, seen: &FailingCase| !op.is_disjoint(&seen.asked);
-        let kept = &self.best.asked;
+        let kept = &self.smallest_case.asked;
         let clients: BTreeSet<u64> = kept.iter().map(|op| op.0).collect();
         let ops_of = |client: u64| kept.iter().filter(|op| op.0 == client).copied().collect();
         let groups: Vec<BTreeSet<Op>> = clients.into_iter().map(ops_of).collect();
         if groups.is_empty() {
             return false;
         }
-        let improved = self.reduce(groups, &build, &was_issued);
-        let kept = &self.best.asked;
+        let improved = self.delta_debug(groups, &build, &was_issued);
+        let kept = &self.smallest_case.asked;
         let singles: Vec<BTreeSet<Op>> = kept.iter().map(|op| BTreeSet::from([*op])).collect();
-        self.reduce(singles, &build, &was_issued) || improved
+        self.delta_debug(singles, &build, &was_issued) || improved
     }
 
     /// Delta debugging: tries to remove all parts, then halves, quarters and so on down to single
     /// parts, until none can be removed. After each removal, the parts for which `is_relevant` is
     /// false are dropped too.
-    fn reduce<T: Clone>(
+    fn delta_debug<T: Clone>(
         &mut self,
         mut parts: Vec<T>,
         build: &dyn Fn(&Plan, &[T]) -> Plan,
@@ -293,7 +297,7 @@ impl ShrinkState<'_> {
             let mut at = 0;
             let mut dropped = false;
             while at < parts.len() && !self.out_of_budget {
-                let plan = self.plan();
+                let plan = self.best_plan();
                 let starts: Vec<usize> =
                     (at..parts.len()).step_by(size).take(self.judge.width().max(1)).collect();
                 let without = |from: &usize| {
@@ -306,9 +310,11 @@ impl ShrinkState<'_> {
                         parts.drain(at..(at + size).min(parts.len()));
                         // The parts before `at` have been tried. Move `at` back by the number of
                         // them that are dropped.
-                        let gone =
-                            parts[..at].iter().filter(|p| !is_relevant(p, &self.best)).count();
-                        parts.retain(|p| is_relevant(p, &self.best));
+                        let gone = parts[..at]
+                            .iter()
+                            .filter(|p| !is_relevant(p, &self.smallest_case))
+                            .count();
+                        parts.retain(|p| is_relevant(p, &self.smallest_case));
                         at -= gone;
                         (improved, dropped) = (true, true);
                     }
@@ -324,10 +330,10 @@ impl ShrinkState<'_> {
     }
 
     /// Counts the other interleavings under which a case also fails.
-    fn robustness(&mut self, case: &Case) -> usize {
-        let others = (0..).filter(|w| *w != case.weave).take(INTERLEAVINGS);
-        let cases: Vec<Case> =
-            others.map(|weave| Case { weave, plan: case.plan.clone() }).collect();
+    fn failing_interleavings(&mut self, case: &ShrinkCase) -> usize {
+        let others = (0..).filter(|w| *w != case.weave).take(ROBUSTNESS_INTERLEAVINGS);
+        let cases: Vec<ShrinkCase> =
+            others.map(|weave| ShrinkCase { weave, plan: case.plan.clone() }).collect();
         let mut count = 0;
         for batch in cases.chunks(self.judge.width().max(1)) {
             match self.judge.judge(batch) {
@@ -341,25 +347,25 @@ impl ShrinkState<'_> {
     /// Replaces a fault's fixed time with an event trigger if the plan then fails under more
     /// interleavings.
     fn use_event_triggers(&mut self) -> bool {
-        let case = self.best.case.clone();
-        let mut best_score = self.robustness(&case);
+        let case = self.smallest_case.case.clone();
+        let mut best_score = self.failing_interleavings(&case);
         let mut improved = false;
         for (i, when) in self.judge.events(&case) {
-            if self.out_of_budget || best_score == INTERLEAVINGS {
+            if self.out_of_budget || best_score == ROBUSTNESS_INTERLEAVINGS {
                 break;
             }
-            let before = self.best.clone();
-            let mut plan = self.plan();
+            let before = self.smallest_case.clone();
+            let mut plan = self.best_plan();
             plan.exact[i].when = Some(when);
             if !self.try_adopt(plan) {
                 continue;
             }
-            let case = self.best.case.clone();
-            let score = self.robustness(&case);
+            let case = self.smallest_case.case.clone();
+            let score = self.failing_interleavings(&case);
             if score > best_score && !self.out_of_budget {
                 (best_score, improved) = (score, true);
             } else {
-                self.best = before;
+                self.smallest_case = before;
             }
         }
         improved
@@ -368,3 +374,7 @@ impl ShrinkState<'_> {
 
 #[cfg(test)]
 mod tests;
+
+// Released names.
+#[doc(hidden)]
+pub use self::ShrinkJudge as Judge;

@@ -11,38 +11,40 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::strategy::{Case, FailingCase, Failure, waited};
+use super::strategy::{FailingCase, Failure, ShrinkCase, infer_event_trigger};
 
 /// The settings for running candidates, and the failure that they must reproduce.
-pub(super) struct Trial {
+pub(super) struct CandidateRunner {
     pub scenario: Arc<Scenario>,
     pub registry: &'static Registry,
     /// The seed, injected bugs and muted checks of every run.
-    pub base: Options,
-    pub failure: Failure,
+    pub base_options: Options,
+    pub expected_failure: Failure,
     /// The original's verdict. A candidate may also be [`Verdict::Shown`].
-    pub verdict: Verdict,
+    pub original_verdict: Verdict,
     /// The virtual time at which a candidate run is abandoned.
     pub deadline_ns: Option<u64>,
 }
 
-impl Trial {
-    fn run(&self, case: &Case, trace: Trace) -> Option<Outcome> {
+impl CandidateRunner {
+    fn run(&self, case: &ShrinkCase, trace: Trace) -> Option<Outcome> {
         let options = Options {
             plan: Some(case.plan.clone()),
             weave: case.weave,
             trace,
             until: self.deadline_ns,
-            ..self.base.clone()
+            ..self.base_options.clone()
         };
         seed::run::run(&self.scenario, self.registry, &options).ok()
     }
 
     /// Runs the case; `None` unless it fails in the same way.
-    pub fn try_case(&self, case: &Case) -> Option<FailingCase> {
+    pub fn try_case(&self, case: &ShrinkCase) -> Option<FailingCase> {
         let outcome = self.run(case, Trace::Ops)?;
-        let same_verdict = [self.verdict, Verdict::Shown].contains(&outcome.verdict);
-        if !same_verdict || Failure::of(&outcome, &self.scenario).as_ref() != Some(&self.failure) {
+        let same_verdict = [self.original_verdict, Verdict::Shown].contains(&outcome.verdict);
+        if !same_verdict
+            || Failure::of(&outcome, &self.scenario).as_ref() != Some(&self.expected_failure)
+        {
             return None;
         }
         let head = &self.scenario.head;
@@ -59,10 +61,12 @@ impl Trial {
 
     /// Returns the index and triggering event of each planned fault that has a fixed time but was
     /// originally triggered by an event.
-    pub fn triggers(&self, case: &Case) -> Vec<(usize, When)> {
+    pub fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, When)> {
         let Some(outcome) = self.run(case, Trace::Full) else { return Vec::new() };
         let boot = nanos(self.scenario.head.boot);
         let lines = case.plan.exact.iter().enumerate().filter(|(_, line)| line.when.is_none());
-        lines.filter_map(|(i, line)| Some((i, waited(&outcome, line, boot)?))).collect()
+        lines
+            .filter_map(|(i, line)| Some((i, infer_event_trigger(&outcome, line, boot)?)))
+            .collect()
     }
 }

@@ -15,31 +15,32 @@
 //!
 //! Not supported: correction for multiple comparisons. Each margin is that of a single comparison.
 
-use super::column::{figure, shown_in};
-use super::definition::{Constraint, Recommend, Study};
-use super::design::humanise_value;
-use super::statistics::{Estimate, Summary, difference, percent_reduction};
-use seed::check::Unit;
+use super::column::{choose_display_unit, format_significant};
+use super::definition::{Constraint, RecommendationRule, Study};
+use super::design::humanise_param_value;
+use super::statistics::{Estimate, SummaryStatistics, paired_mean_difference, percent_reduction};
+use seed::check::MetricUnit;
 
 /// The measurements of one cell of a study.
 #[derive(Clone, Debug, Default)]
-pub struct Cell {
+pub struct StudyCell {
     /// The cell's value for each parameter.
     pub params: Vec<String>,
     /// The measured values, indexed by column and then by seed. `None` if the seed lacks the
     /// metric.
     pub values: Vec<Vec<Option<f64>>>,
     /// The statistics of each column. `None` if no seed has the metric.
-    pub summaries: Vec<Option<Summary>>,
+    pub summaries: Vec<Option<SummaryStatistics>>,
 }
 
-impl Cell {
+impl StudyCell {
     /// Creates a cell, and computes the statistics of each column.
-    pub fn of(params: Vec<String>, values: Vec<Vec<Option<f64>>>) -> Cell {
-        let summary =
-            |v: &Vec<Option<f64>>| Summary::of(&v.iter().copied().flatten().collect::<Vec<_>>());
+    pub fn of(params: Vec<String>, values: Vec<Vec<Option<f64>>>) -> StudyCell {
+        let summary = |v: &Vec<Option<f64>>| {
+            SummaryStatistics::of(&v.iter().copied().flatten().collect::<Vec<_>>())
+        };
         let summaries = values.iter().map(summary).collect();
-        Cell { params, values, summaries }
+        StudyCell { params, values, summaries }
     }
 
     /// The mean of a column.
@@ -49,7 +50,7 @@ impl Cell {
 
     /// Returns (this cell's value, the other's value) for each seed that has the metric in both
     /// cells.
-    fn pairs(&self, other: &Cell, column: usize) -> Vec<(f64, f64)> {
+    fn paired_values(&self, other: &StudyCell, column: usize) -> Vec<(f64, f64)> {
         let both = self.values[column].iter().zip(&other.values[column]);
         both.filter_map(|(a, b)| Some(((*a)?, (*b)?))).collect()
     }
@@ -57,11 +58,11 @@ impl Cell {
 
 /// A study's table.
 #[derive(Clone, Debug, Default)]
-pub struct Table {
+pub struct StudyTable {
     /// The cells, in the order of the study's design.
-    pub cells: Vec<Cell>,
+    pub cells: Vec<StudyCell>,
     /// The unit of each column. `None` if no run has the metric.
-    pub units: Vec<Option<Unit>>,
+    pub units: Vec<Option<MetricUnit>>,
 }
 
 /// The recommendation for one group of cells.
@@ -79,35 +80,42 @@ pub struct Advice {
 
 impl Advice {
     /// Whether `cell` is the recommended cell, or does not differ significantly from it.
-    pub fn names(&self, cell: usize) -> bool {
+    pub fn recommends(&self, cell: usize) -> bool {
         self.cell == Some(cell) || self.as_good.contains(&cell)
+    }
+
+    /// The released name of [`Self::recommends`].
+    #[doc(hidden)]
+    pub fn names(&self, cell: usize) -> bool {
+        self.recommends(cell)
     }
 }
 
 /// Returns an error message for the first constraint whose bound does not have the unit that
 /// `unit_of` gives for its column. Columns with an unknown unit are skipped.
-pub(super) fn unit_mismatch(
+pub(super) fn constraint_unit_error(
     study: &Study,
-    unit_of: impl Fn(usize) -> Option<Unit>,
+    unit_of: impl Fn(usize) -> Option<MetricUnit>,
 ) -> Option<String> {
     study.constraints.iter().find_map(|c| {
         let column = &study.columns[c.column];
         let unit = unit_of(c.column)?;
-        let needs_unit = [Unit::Time, Unit::Bytes].contains(&unit) && column.per.is_none();
+        let needs_unit =
+            [MetricUnit::Time, MetricUnit::Bytes].contains(&unit) && column.per.is_none();
         let is_bare_zero = c.unit.is_none() && c.bound == 0.0;
         if c.unit == needs_unit.then_some(unit) || is_bare_zero {
             return None;
         }
         let expected = match unit {
-            Unit::Time if needs_unit => "a duration, such as 500ms",
-            Unit::Bytes if needs_unit => "a size, such as 10MB",
+            MetricUnit::Time if needs_unit => "a duration, such as 500ms",
+            MetricUnit::Bytes if needs_unit => "a size, such as 10MB",
             _ => "a number without a unit",
         };
         Some(format!("constraint `{}`: the bound of {} must be {expected}", c.text, column.name))
     })
 }
 
-impl Table {
+impl StudyTable {
     /// The unit of a column, as it appears in JSON.
     pub fn unit(&self, study: &Study, column: usize) -> String {
         self.units[column].map_or(String::new(), |unit| study.columns[column].unit(unit))
@@ -115,15 +123,27 @@ impl Table {
 
     /// Returns an error message for the first constraint whose bound has a different unit than its
     /// column.
+    pub fn constraint_unit_error(&self, study: &Study) -> Option<String> {
+        constraint_unit_error(study, |column| self.units[column])
+    }
+
+    /// The released name of [`Self::constraint_unit_error`].
+    #[doc(hidden)]
     pub fn mismatch(&self, study: &Study) -> Option<String> {
-        unit_mismatch(study, |column| self.units[column])
+        self.constraint_unit_error(study)
     }
 
     /// Returns the constraints that a cell violates. A constraint on an unmeasured column is
     /// neither violated nor met.
-    pub fn broken<'a>(&self, study: &'a Study, cell: usize) -> Vec<&'a Constraint> {
+    pub fn violated_constraints<'a>(&self, study: &'a Study, cell: usize) -> Vec<&'a Constraint> {
         let breaks = |c: &&Constraint| self.cells[cell].mean(c.column).is_some_and(|m| !c.holds(m));
         study.constraints.iter().filter(breaks).collect()
+    }
+
+    /// The released name of [`Self::violated_constraints`].
+    #[doc(hidden)]
+    pub fn broken<'a>(&self, study: &'a Study, cell: usize) -> Vec<&'a Constraint> {
+        self.violated_constraints(study, cell)
     }
 
     /// Whether a cell has measurements that meet every constraint.
@@ -133,7 +153,7 @@ impl Table {
     }
 
     /// Returns, for each cell, whether it is on the Pareto front of its group.
-    pub fn front(&self, study: &Study) -> Vec<bool> {
+    pub fn pareto_front(&self, study: &Study) -> Vec<bool> {
         let by = study.recommend.as_ref().map_or(&[][..], |r| &r.by);
         let feasible: Vec<bool> =
             (0..self.cells.len()).map(|i| self.meets_constraints(study, i)).collect();
@@ -154,6 +174,12 @@ impl Table {
         (0..self.cells.len()).map(on_front).collect()
     }
 
+    /// The released name of [`Self::pareto_front`].
+    #[doc(hidden)]
+    pub fn front(&self, study: &Study) -> Vec<bool> {
+        self.pareto_front(study)
+    }
+
     fn same_group(&self, a: usize, b: usize, by: &[usize]) -> bool {
         by.iter().all(|p| self.cells[a].params[*p] == self.cells[b].params[*p])
     }
@@ -171,15 +197,15 @@ impl Table {
             let name =
                 |p: &usize| (study.params[*p].name.clone(), self.cells[first].params[*p].clone());
             let names = recommend.by.iter().map(name).collect();
-            out.push(self.advise(study, recommend, names, &group));
+            out.push(self.advise_group(study, recommend, names, &group));
         }
         out
     }
 
-    fn advise(
+    fn advise_group(
         &self,
         study: &Study,
-        recommend: &Recommend,
+        recommend: &RecommendationRule,
         names: Vec<(String, String)>,
         group: &[usize],
     ) -> Advice {
@@ -192,14 +218,14 @@ impl Table {
             .collect();
         ranked.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
         let prefix: String =
-            names.iter().map(|(n, v)| format!("{n} {}: ", humanise_value(v))).collect();
+            names.iter().map(|(n, v)| format!("{n} {}: ", humanise_param_value(v))).collect();
         let Some((_, best)) = ranked.first().copied() else {
-            let text = format!("{prefix}{}.", self.why_none(study, column, group));
+            let text = format!("{prefix}{}.", self.explain_no_recommendation(study, column, group));
             return Advice { group: names, cell: None, as_good: Vec::new(), text };
         };
         let label = self.distinguishing_label(study, best, group, &recommend.by);
         let mut text = format!("{prefix}{label}.");
-        for caveat in self.caveats(study, best) {
+        for caveat in self.marginal_constraint_notes(study, best) {
             text.push_str(&format!(" {caveat}"));
         }
         let others: Vec<usize> = ranked[1..].iter().map(|(_, cell)| *cell).collect();
@@ -228,7 +254,7 @@ impl Table {
 
     /// Estimates the mean of `to` minus the mean of `from` in a column, paired by seed.
     fn paired_difference(&self, column: usize, from: usize, to: usize) -> Option<Estimate> {
-        difference(&self.cells[from].pairs(&self.cells[to], column))
+        paired_mean_difference(&self.cells[from].paired_values(&self.cells[to], column))
     }
 
     /// Describes the cells that do not differ significantly from the best, each with its difference
@@ -236,7 +262,7 @@ impl Table {
     fn describe_ties(
         &self,
         study: &Study,
-        recommend: &Recommend,
+        recommend: &RecommendationRule,
         (best, as_good): (usize, &[usize]),
         group: &[usize],
     ) -> String {
@@ -248,18 +274,21 @@ impl Table {
                 .filter(|gap| (gap.low, gap.high) != (0.0, 0.0))
             {
                 Some(gap) => {
-                    format!("{label} ({})", self.format_estimate(study, column, gap, Sign::Shown))
+                    format!(
+                        "{label} ({})",
+                        self.format_estimate(study, column, gap, PlusSign::Shown)
+                    )
                 }
                 None => label,
             }
         };
         let all: Vec<String> = as_good.iter().map(one).collect();
-        let name = study.columns[column].spoken();
+        let name = study.columns[column].prose_name();
         format!("There is no significant difference in {name} from {}.", all.join("; "))
     }
 
     /// Explains why no cell of a group is recommended.
-    fn why_none(&self, study: &Study, column: usize, group: &[usize]) -> String {
+    fn explain_no_recommendation(&self, study: &Study, column: usize, group: &[usize]) -> String {
         let needed = [column].into_iter().chain(study.constraints.iter().map(|c| c.column));
         let mut absent = needed.filter(|c| group.iter().all(|i| self.cells[*i].mean(*c).is_none()));
         if let Some(absent) = absent.next() {
@@ -274,7 +303,7 @@ impl Table {
 
     /// Describes each constraint that a cell's mean meets, but whose bound is inside the mean's
     /// confidence interval.
-    fn caveats(&self, study: &Study, cell: usize) -> Vec<String> {
+    fn marginal_constraint_notes(&self, study: &Study, cell: usize) -> Vec<String> {
         let caveat = |c: &Constraint| {
             let s = self.cells[cell].summaries[c.column].as_ref()?;
             let [low, high] = s.ci;
@@ -282,8 +311,8 @@ impl Table {
                 return None;
             }
             let mean = Estimate { value: s.mean, low, high, seeds: s.seeds };
-            let amount = self.format_estimate(study, c.column, mean, Sign::Omitted);
-            let name = study.columns[c.column].spoken();
+            let amount = self.format_estimate(study, c.column, mean, PlusSign::Omitted);
+            let name = study.columns[c.column].prose_name();
             Some(format!(
                 "There are too few seeds to confirm {}: the mean of {name} is {amount}.",
                 c.text
@@ -296,19 +325,19 @@ impl Table {
     fn describe_margin(
         &self,
         study: &Study,
-        recommend: &Recommend,
+        recommend: &RecommendationRule,
         (best, next): (usize, usize),
         group: &[usize],
     ) -> String {
         let column = recommend.minimise;
         let label = self.distinguishing_label(study, next, group, &recommend.by);
-        let name = study.columns[column].spoken();
+        let name = study.columns[column].prose_name();
         let Some(gap) = self.paired_difference(column, best, next) else {
             return format!("It cannot be compared with {label}, because no seed measured both.");
         };
         let caveat =
             if gap.has_interval() { "" } else { " (too few seeds for a confidence interval)" };
-        let gap = self.format_estimate(study, column, gap, Sign::Shown);
+        let gap = self.format_estimate(study, column, gap, PlusSign::Shown);
         format!("The next best, {label}, differs in {name} by {gap}{caveat}.")
     }
 
@@ -317,7 +346,7 @@ impl Table {
     fn describe_tradeoff(
         &self,
         study: &Study,
-        recommend: &Recommend,
+        recommend: &RecommendationRule,
         row: &[Option<String>],
         best: usize,
     ) -> Option<String> {
@@ -337,7 +366,7 @@ impl Table {
             (0..to.params.len()).filter(|p| self.cells[from].params[*p] != to.params[*p]).collect();
         let a = self.format_params(study, from, &differ);
         let b = match differ[..] {
-            [one] => humanise_value(&to.params[one]),
+            [one] => humanise_param_value(&to.params[one]),
             _ => self.format_params(study, best, &differ),
         };
         let mut parts = Vec::new();
@@ -347,7 +376,7 @@ impl Table {
         if let Some(gain) = recommend.gain {
             parts.extend(self.describe_benefit(study, gain, (from, best)));
         }
-        let broken = self.broken(study, from);
+        let broken = self.violated_constraints(study, from);
         let broken: Vec<&str> = broken.iter().map(|c| c.text.as_str()).collect();
         if !broken.is_empty() {
             return Some(format!(
@@ -365,19 +394,22 @@ impl Table {
         column: usize,
         (from, to): (usize, usize),
     ) -> Option<String> {
-        let name = study.columns[column].spoken();
+        let name = study.columns[column].prose_name();
         let gap = self.paired_difference(column, from, to)?;
         Some(if gap.value == 0.0 && gap.may_be_zero() {
             format!("leaves {name} unchanged")
         } else if gap.may_be_zero() {
-            let change = self.format_estimate(study, column, gap, Sign::Shown);
+            let change = self.format_estimate(study, column, gap, PlusSign::Shown);
             format!("does not change {name} significantly ({change})")
         } else if gap.value > 0.0 {
-            format!("changes {name} by {}", self.format_estimate(study, column, gap, Sign::Shown))
+            format!(
+                "changes {name} by {}",
+                self.format_estimate(study, column, gap, PlusSign::Shown)
+            )
         } else {
             format!(
                 "reduces {name} by {}",
-                self.format_estimate(study, column, gap.reversed(), Sign::Omitted)
+                self.format_estimate(study, column, gap.negated(), PlusSign::Omitted)
             )
         })
     }
@@ -388,18 +420,18 @@ impl Table {
         column: usize,
         (from, to): (usize, usize),
     ) -> Option<String> {
-        let name = study.columns[column].spoken();
-        let pairs = self.cells[from].pairs(&self.cells[to], column);
+        let name = study.columns[column].prose_name();
+        let pairs = self.cells[from].paired_values(&self.cells[to], column);
         let Some(reduction) = percent_reduction(&pairs) else {
-            let gap = difference(&pairs)?;
+            let gap = paired_mean_difference(&pairs)?;
             if pairs.iter().all(|p| *p == (0.0, 0.0)) {
                 return Some(format!("leaves {name} at zero"));
             }
-            let change = self.format_estimate(study, column, gap, Sign::Shown);
+            let change = self.format_estimate(study, column, gap, PlusSign::Shown);
             return Some(format!("changes {name} by {change}"));
         };
         let percent = |e: Estimate| {
-            let [value, low, high] = [e.value, e.low, e.high].map(round_percent);
+            let [value, low, high] = [e.value, e.low, e.high].map(format_rounded_percent);
             if e.has_interval() { format!("{value}% [{low}, {high}]") } else { format!("{value}%") }
         };
         Some(if reduction.may_be_zero() {
@@ -407,15 +439,15 @@ impl Table {
         } else if reduction.value > 0.0 {
             format!("reduces {name} by {}", percent(reduction))
         } else {
-            format!("increases {name} by {}", percent(reduction.reversed()))
+            format!("increases {name} by {}", percent(reduction.negated()))
         })
     }
 
-    fn format_estimate(&self, study: &Study, column: usize, e: Estimate, sign: Sign) -> String {
+    fn format_estimate(&self, study: &Study, column: usize, e: Estimate, sign: PlusSign) -> String {
         let greatest = [e.value, e.low, e.high].into_iter().map(f64::abs).fold(0.0, f64::max);
-        let (unit, scale) = shown_in(&self.unit(study, column), greatest);
-        let [value, low, high] = [e.value, e.low, e.high].map(|v| figure(v / scale));
-        let plus = if sign == Sign::Shown && e.value > 0.0 { "+" } else { "" };
+        let (unit, scale) = choose_display_unit(&self.unit(study, column), greatest);
+        let [value, low, high] = [e.value, e.low, e.high].map(|v| format_significant(v / scale));
+        let plus = if sign == PlusSign::Shown && e.value > 0.0 { "+" } else { "" };
         let value = format!("{plus}{value} {unit}");
         if !e.has_interval() {
             return value.trim_end().to_string();
@@ -445,21 +477,27 @@ impl Table {
 
     /// Formats the names and values of the given parameters of a cell.
     fn format_params(&self, study: &Study, cell: usize, params: &[usize]) -> String {
-        let value = |p: &usize| humanise_value(&self.cells[cell].params[*p]);
+        let value = |p: &usize| humanise_param_value(&self.cells[cell].params[*p]);
         let named = |p: &usize| format!("{} {}", study.params[*p].name.replace('_', " "), value(p));
         params.iter().map(named).collect::<Vec<_>>().join(", ")
     }
 }
 
 /// Rounds a percentage to an integer, without a negative zero.
-fn round_percent(percent: f64) -> String {
+fn format_rounded_percent(percent: f64) -> String {
     let text = format!("{percent:.0}");
     if text == "-0" { "0".to_string() } else { text }
 }
 
 /// Whether a positive amount is printed with a plus sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sign {
+enum PlusSign {
     Shown,
     Omitted,
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::StudyCell as Cell;
+#[doc(hidden)]
+pub use self::StudyTable as Table;

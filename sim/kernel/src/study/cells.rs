@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use super::definition::Study;
 use super::design::Param;
-use crate::library::whole_key;
-use host::settings::nearest;
+use crate::library::full_set_key;
+use host::settings::suggest_spelling;
 use seed::outcome::exit;
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -30,18 +30,18 @@ pub struct LoadedStudy {
     /// The study's definition.
     pub study: Study,
     /// The parameter values of each cell.
-    pub cells: Vec<Vec<String>>,
+    pub cell_params: Vec<Vec<String>>,
     /// All `--set` arguments, as given on the command line.
-    pub given_sets: Vec<(String, String)>,
+    pub cli_overrides: Vec<(String, String)>,
     /// The `--set` arguments that are scenario keys rather than parameters.
-    sets: Vec<(String, String)>,
+    scenario_overrides: Vec<(String, String)>,
 }
 
 impl LoadedStudy {
     /// Loads a study by name or path, and applies its `--set` arguments.
     pub fn new(session: &Session, spec: &StudySpec) -> Result<LoadedStudy, Error> {
         let study = spec.load(session)?;
-        let sets = &spec.sets;
+        let sets = &spec.overrides;
         let mut fixed = Vec::new();
         let mut others = Vec::new();
         for (key, value) in sets {
@@ -50,7 +50,7 @@ impl LoadedStudy {
                     "--set: expected NAME=VALUE, found `{key}={value}`"
                 )));
             }
-            match study.param(key) {
+            match study.param_index(key) {
                 Some(param) if fixed.iter().any(|(known, _)| *known == param) => {
                     return Err(Error::usage(format!("--set: `{key}` is given twice")));
                 }
@@ -59,41 +59,51 @@ impl LoadedStudy {
             }
         }
         // An error in the scenario is reported later, for the first cell.
-        if let Ok(scenario) = session.scenario(&study.scenario, &[]) {
-            check_conflicts(&study, &scenario, &others)?;
+        if let Ok(scenario) = session.load_scenario(&study.scenario, &[]) {
+            check_override_conflicts(&study, &scenario, &others)?;
         }
-        let cells = study.cells(&fixed);
-        Ok(LoadedStudy { study, cells, given_sets: sets.to_vec(), sets: others })
+        let cell_params = study.cells(&fixed);
+        Ok(LoadedStudy {
+            study,
+            cell_params,
+            cli_overrides: sets.to_vec(),
+            scenario_overrides: others,
+        })
     }
 
     /// Returns the scenario keys that a cell sets. The command line takes precedence over the study
     /// file.
-    pub fn sets_of(&self, cell: usize) -> Vec<(String, String)> {
-        [self.study.sets_of(&self.cells[cell]), self.sets.clone()].concat()
+    pub fn cell_overrides(&self, cell: usize) -> Vec<(String, String)> {
+        [self.study.cell_overrides(&self.cell_params[cell]), self.scenario_overrides.clone()]
+            .concat()
     }
 
     /// Loads the scenario of a cell.
-    pub fn scenario(&self, session: &Session, cell: usize) -> Result<Arc<Scenario>, Error> {
-        let values = &self.cells[cell];
-        let sets = self.sets_of(cell);
-        session.scenario(&self.study.scenario, &sets).map_err(|error| {
-            if let Some(text) = self.suggest_param(&error.text) {
-                return Error::new(error.code, text);
+    pub fn load_cell_scenario(
+        &self,
+        session: &Session,
+        cell: usize,
+    ) -> Result<Arc<Scenario>, Error> {
+        let values = &self.cell_params[cell];
+        let sets = self.cell_overrides(cell);
+        session.load_scenario(&self.study.scenario, &sets).map_err(|error| {
+            if let Some(text) = self.suggest_param(&error.message) {
+                return Error::new(error.exit_code, text);
             }
-            let labels = self.labels(values).join(" ");
-            match self.locate_error(&error.text) {
+            let labels = self.param_labels(values).join(" ");
+            match self.locate_error(&error.message) {
                 Some((place, text)) if place.starts_with("--") => {
                     Error::usage(format!("{place}: {text}"))
                 }
-                Some((place, text)) if error.code == exit::USAGE => {
-                    Error::data(format!("{place}: {text}"))
+                Some((place, text)) if error.exit_code == exit::USAGE => {
+                    Error::invalid_data(format!("{place}: {text}"))
                 }
                 Some((place, text)) => {
-                    Error::new(error.code, format!("{place}: cell {labels}: {text}"))
+                    Error::new(error.exit_code, format!("{place}: cell {labels}: {text}"))
                 }
                 None => {
-                    let text = format!("{}: cell {labels}: {}", self.study.name, error.text);
-                    Error::new(error.code, text)
+                    let text = format!("{}: cell {labels}: {}", self.study.name, error.message);
+                    Error::new(error.exit_code, text)
                 }
             }
         })
@@ -111,8 +121,8 @@ impl LoadedStudy {
             let full = text.strip_prefix(key).is_some_and(|rest| rest.starts_with(':'));
             full || text.contains(&format!("`{key}`"))
         };
-        let was_given = |name: &str| self.given_sets.iter().any(|(key, _)| key == name);
-        if self.sets.iter().any(|(key, _)| mentions(key)) {
+        let was_given = |name: &str| self.cli_overrides.iter().any(|(key, _)| key == name);
+        if self.scenario_overrides.iter().any(|(key, _)| mentions(key)) {
             return None;
         }
         let owner = self.study.params.iter().find(|p| p.keys.iter().any(|k| mentions(k)));
@@ -133,9 +143,11 @@ impl LoadedStudy {
     /// message that suggests the parameter.
     fn suggest_param(&self, text: &str) -> Option<String> {
         let params = || self.study.params.iter().map(|p| p.name.as_str());
-        let unknown =
-            self.sets.iter().find(|(k, _)| text.contains(&format!("unknown key `{k}`")))?;
-        let near = nearest(&unknown.0, params())?;
+        let unknown = self
+            .scenario_overrides
+            .iter()
+            .find(|(k, _)| text.contains(&format!("unknown key `{k}`")))?;
+        let near = suggest_spelling(&unknown.0, params())?;
         Some(format!(
             "--set: `{}` is neither a parameter of study {} nor a key of scenario {}; did you \
              mean `{near}`?",
@@ -144,33 +156,33 @@ impl LoadedStudy {
     }
 
     /// A cell's values as `NAME=VALUE`.
-    pub fn labels(&self, values: &[String]) -> Vec<String> {
+    pub fn param_labels(&self, values: &[String]) -> Vec<String> {
         let params = self.study.params.iter().zip(values);
         params.map(|(p, value)| format!("{}={value}", p.name)).collect()
     }
 
     /// The hash of a cell's inputs.
-    pub(super) fn key(&self, scenario: &Scenario) -> String {
+    pub(super) fn cell_hash(&self, scenario: &Scenario) -> String {
         let words: Vec<&str> = self.study.columns.iter().map(|c| c.word.as_str()).collect();
         let contents = inputs_hash(scenario, &Options::seed(0));
         short_hash(format!("{} {contents} {words:?}", scenario.name).as_bytes())
     }
 
     /// The hashes of all cells' inputs, in the order of the design.
-    pub(super) fn keys(&self, session: &Session) -> Result<Vec<String>, Error> {
-        let key = |cell| Ok(self.key(&*self.scenario(session, cell)?));
-        (0..self.cells.len()).map(key).collect()
+    pub(super) fn cell_hashes(&self, session: &Session) -> Result<Vec<String>, Error> {
+        let key = |cell| Ok(self.cell_hash(&*self.load_cell_scenario(session, cell)?));
+        (0..self.cell_params.len()).map(key).collect()
     }
 }
 
 /// Rejects a `--set` or `--vary` key that a parameter also sets, under any spelling. One of the two
 /// would have no effect, and the table would not show that.
-fn check_conflicts(
+fn check_override_conflicts(
     study: &Study,
     scenario: &Scenario,
     sets: &[(String, String)],
 ) -> Result<(), Error> {
-    let full_key = |key: &String| whole_key(scenario, key).unwrap_or_else(|| key.clone());
+    let full_key = |key: &String| full_set_key(scenario, key).unwrap_or_else(|| key.clone());
     let params = || study.params.iter().enumerate();
     let varied = params().filter(|(_, param)| param.place == "--vary");
     let varied = varied.flat_map(|(at, param)| param.keys.iter().map(move |key| (Some(at), key)));

@@ -7,14 +7,14 @@
 //! Not supported: arithmetic between metrics. Define a new metric instead.
 
 use seed::Time;
-use seed::check::Unit;
+use seed::check::MetricUnit;
 
 /// A second in nanoseconds.
-const SECOND: f64 = 1e9;
+const NANOS_PER_SECOND: f64 = 1e9;
 
 /// The time unit of a rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Per {
+pub enum RateUnit {
     /// Per hour of virtual time in the load phase.
     Hour,
     /// Per second of virtual time in the load phase.
@@ -29,12 +29,12 @@ pub struct Column {
     /// The name of the metric.
     pub word: String,
     /// The time unit, if the column is a rate.
-    pub per: Option<Per>,
+    pub per: Option<RateUnit>,
 }
 
 /// A metric's raw value in one run, and its unit. The value is an integer such as nanoseconds or
 /// bytes, as in [`seed::check::Measure`].
-pub type Datum = (u64, Unit);
+pub type RawMetric = (u64, MetricUnit);
 
 impl Column {
     /// Parses `METRIC`, `METRIC / hour` or `METRIC / second`.
@@ -42,8 +42,8 @@ impl Column {
         let (metric, per) = match text.split_once('/') {
             None => (text.trim(), None),
             Some((metric, per)) => match per.trim() {
-                "hour" => (metric.trim(), Some(Per::Hour)),
-                "second" => (metric.trim(), Some(Per::Second)),
+                "hour" => (metric.trim(), Some(RateUnit::Hour)),
+                "second" => (metric.trim(), Some(RateUnit::Second)),
                 other => {
                     return Err(format!("unknown rate `/ {other}`; use `/ hour` or `/ second`"));
                 }
@@ -54,36 +54,48 @@ impl Column {
 
     /// Converts a raw value to the column's unit. Returns `None` for a rate if the `load` duration
     /// is zero.
-    pub fn number(&self, (value, unit): Datum, load: Time) -> Option<f64> {
+    pub fn convert_raw_value(&self, (value, unit): RawMetric, load: Time) -> Option<f64> {
         let number = seed::check::Measure { name: "", value, unit }.number();
         match self.per {
             None => Some(number),
             Some(_) if load == 0 => None,
-            Some(Per::Second) => Some(number * SECOND / load as f64),
-            Some(Per::Hour) => Some(number * (3_600.0 * SECOND) / load as f64),
+            Some(RateUnit::Second) => Some(number * NANOS_PER_SECOND / load as f64),
+            Some(RateUnit::Hour) => Some(number * (3_600.0 * NANOS_PER_SECOND) / load as f64),
         }
     }
 
+    /// The released name of [`Self::convert_raw_value`].
+    #[doc(hidden)]
+    pub fn number(&self, (value, unit): RawMetric, load: Time) -> Option<f64> {
+        self.convert_raw_value((value, unit), load)
+    }
+
     /// The name of the column's unit in JSON output, such as `ms` or `1/h`.
-    pub fn unit(&self, unit: Unit) -> String {
+    pub fn unit(&self, unit: MetricUnit) -> String {
         let per = match self.per {
-            None => return unit.word().to_string(),
-            Some(Per::Hour) => "h",
-            Some(Per::Second) => "s",
+            None => return unit.as_str().to_string(),
+            Some(RateUnit::Hour) => "h",
+            Some(RateUnit::Second) => "s",
         };
-        let numerator = if unit == Unit::Count { "1" } else { unit.word() };
+        let numerator = if unit == MetricUnit::Count { "1" } else { unit.as_str() };
         format!("{numerator}/{per}")
     }
 
     /// The column's name with spaces instead of underscores, for use in a sentence.
-    pub fn spoken(&self) -> String {
+    pub fn prose_name(&self) -> String {
         self.name.replace('_', " ")
+    }
+
+    /// The released name of [`Self::prose_name`].
+    #[doc(hidden)]
+    pub fn spoken(&self) -> String {
+        self.prose_name()
     }
 }
 
 /// Formats a number with three significant digits and no unit. A number that rounds to zero has no
 /// sign.
-pub fn figure(value: f64) -> String {
+pub fn format_significant(value: f64) -> String {
     let magnitude = value.abs();
     match magnitude {
         0.0 => "0".to_string(),
@@ -97,7 +109,7 @@ pub fn figure(value: f64) -> String {
 
 /// Chooses a display unit for values up to `greatest` in the given JSON `unit`. Returns the unit's
 /// name and the divisor that converts to it.
-pub fn shown_in(unit: &str, greatest: f64) -> (String, f64) {
+pub fn choose_display_unit(unit: &str, greatest: f64) -> (String, f64) {
     if unit.starts_with("ms/") && greatest >= 1e3 {
         return (unit.replacen("ms", "s", 1), 1e3);
     }
@@ -109,3 +121,13 @@ pub fn shown_in(unit: &str, greatest: f64) -> (String, f64) {
     let (symbol, scale) = scales.into_iter().find(|s| greatest >= s.1).unwrap_or(("B", 1.0));
     (format!("{symbol}{rest}"), scale)
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::RateUnit as Per;
+#[doc(hidden)]
+pub use self::RawMetric as Datum;
+#[doc(hidden)]
+pub use self::choose_display_unit as shown_in;
+#[doc(hidden)]
+pub use self::format_significant as figure;

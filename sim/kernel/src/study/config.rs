@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::unit::Size;
 
 use super::spec::StudySpec;
-use crate::parallel::jobs;
+use crate::parallel::jobs_or_cpu_count;
 
 /// Which study to run, and how.
 #[derive(Clone, Debug)]
@@ -20,16 +20,16 @@ pub struct StudyConfig {
     /// The number of worker processes. The default is one for each CPU.
     pub jobs: usize,
     /// The memory limit of a worker process. The default is 4 GiB.
-    pub memory: Size,
+    pub worker_memory_limit: Size,
     /// The wall time limit of a seed. The default is 60 s.
     pub seed_timeout: Duration,
     /// Where runs are stored. The default is below [`Session::state`](crate::session::Session::state).
-    pub directory: Option<PathBuf>,
-    /// Whether to discard results from a different build in `directory`; otherwise they cause an
+    pub results_dir: Option<PathBuf>,
+    /// Whether to discard results from a different build in `results_dir`; otherwise they cause an
     /// error. In the default directory they are always discarded.
-    pub replace_foreign: bool,
+    pub discard_other_build: bool,
     /// Whether to discard all stored results before running.
-    pub fresh: bool,
+    pub discard_stored_results: bool,
     /// Whether to suppress the messages about the number of stored runs and the elapsed time.
     pub quiet: bool,
 }
@@ -40,12 +40,12 @@ impl StudyConfig {
         StudyConfig {
             spec: StudySpec::new(study),
             seeds: None,
-            jobs: jobs(None),
-            memory: Size(4 << 30),
+            jobs: jobs_or_cpu_count(None),
+            worker_memory_limit: Size(4 << 30),
             seed_timeout: Duration::from_secs(60),
-            directory: None,
-            replace_foreign: false,
-            fresh: false,
+            results_dir: None,
+            discard_other_build: false,
+            discard_stored_results: false,
             quiet: false,
         }
     }

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::column::Column;
-use super::design::{Design, Param};
-use seed::check::Unit;
+use super::design::{Param, StudyDesign};
+use seed::check::MetricUnit;
 use seed::scenario::Compare;
 
 /// A study, ready to be run.
@@ -32,7 +32,7 @@ pub struct Study {
     /// The parameters that vary between cells, in order.
     pub params: Vec<Param>,
     /// How the cells are enumerated.
-    pub design: Design,
+    pub design: StudyDesign,
     /// The columns of the result table, in order.
     pub columns: Vec<Column>,
     /// Bounds that a cell must meet to be recommended.
@@ -40,11 +40,11 @@ pub struct Study {
     /// The indices of the columns that the Pareto front minimises. If empty, no front is computed.
     pub minimise: Vec<usize>,
     /// How the recommended cell is chosen.
-    pub recommend: Option<Recommend>,
+    pub recommend: Option<RecommendationRule>,
     /// The bound of `[turns]`. The study reports which parameters decide whether it is met.
     pub turns: Option<Constraint>,
     /// The heat map to draw.
-    pub map: Option<Map>,
+    pub map: Option<HeatMapSpec>,
 }
 
 /// A bound on a column's mean.
@@ -59,12 +59,12 @@ pub struct Constraint {
     /// The bound, in the unit that is printed: ms, bytes, and so on.
     pub bound: f64,
     /// The unit that the bound was written in: a time, a size, or `None` for a plain number.
-    pub unit: Option<Unit>,
+    pub unit: Option<MetricUnit>,
 }
 
 /// How to choose the recommended cell among those that meet the constraints.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Recommend {
+pub struct RecommendationRule {
     /// The indices of the parameters to group cells by. One cell is recommended per group; if
     /// empty, all cells form one group.
     pub by: Vec<usize>,
@@ -82,7 +82,7 @@ pub struct Recommend {
 
 /// A heat map, with one panel for each combination of the parameters other than `x` and `y`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Map {
+pub struct HeatMapSpec {
     /// The index of the parameter on the horizontal axis.
     pub x: usize,
     /// The index of the parameter on the vertical axis, from top to bottom.
@@ -106,8 +106,14 @@ impl Constraint {
 
 impl Study {
     /// Returns the index of the parameter with this name.
-    pub fn param(&self, name: &str) -> Option<usize> {
+    pub fn param_index(&self, name: &str) -> Option<usize> {
         self.params.iter().position(|p| p.name == name)
+    }
+
+    /// The released name of [`Self::param_index`].
+    #[doc(hidden)]
+    pub fn param(&self, name: &str) -> Option<usize> {
+        self.param_index(name)
     }
 
     /// Returns the parameter values of each cell. `fixed` pins parameters, given by index, to a
@@ -118,10 +124,16 @@ impl Study {
 
     /// Returns the scenario keys and values of a cell: first those common to all cells, then those
     /// of its parameters.
-    pub fn sets_of(&self, cell: &[String]) -> Vec<(String, String)> {
+    pub fn cell_overrides(&self, cell: &[String]) -> Vec<(String, String)> {
         let cell_sets = self.params.iter().zip(cell);
         let cell_sets =
             cell_sets.flat_map(|(p, value)| p.keys.iter().map(|k| (k.clone(), value.clone())));
         self.sets.iter().cloned().chain(cell_sets).collect()
+    }
+
+    /// The released name of [`Self::cell_overrides`].
+    #[doc(hidden)]
+    pub fn sets_of(&self, cell: &[String]) -> Vec<(String, String)> {
+        self.cell_overrides(cell)
     }
 }

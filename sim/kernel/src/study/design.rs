@@ -25,19 +25,19 @@ pub struct Param {
 
 /// How the cells of a study are enumerated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Design {
+pub enum StudyDesign {
     /// All combinations of the parameters' values.
     Grid,
     /// An explicit list of cells, each with a value for every parameter.
     List(Vec<Vec<String>>),
 }
 
-impl Design {
+impl StudyDesign {
     /// Returns the number of cells when no parameter is fixed.
     pub fn count(&self, params: &[Param]) -> usize {
         match self {
-            Design::Grid => params.iter().fold(1, |n, p| p.values.len().saturating_mul(n)),
-            Design::List(cells) => cells.len(),
+            StudyDesign::Grid => params.iter().fold(1, |n, p| p.values.len().saturating_mul(n)),
+            StudyDesign::List(cells) => cells.len(),
         }
     }
 
@@ -48,9 +48,9 @@ impl Design {
         let fixed_value =
             |param| fixed.iter().rev().find(|(at, _)| *at == param).map(|(_, v)| v.clone());
         let first_listed = match self {
-            Design::List(cells) if fixed.is_empty() => return cells.clone(),
-            Design::List(cells) => cells.first(),
-            Design::Grid => None,
+            StudyDesign::List(cells) if fixed.is_empty() => return cells.clone(),
+            StudyDesign::List(cells) => cells.first(),
+            StudyDesign::Grid => None,
         };
         if let Some(first) = first_listed {
             let replaced = first.iter().enumerate();
@@ -75,7 +75,7 @@ impl Design {
 }
 
 /// Formats a parameter value for use in a sentence: `150ms..300ms` becomes `150-300 ms`.
-pub fn humanise_value(value: &str) -> String {
+pub fn humanise_param_value(value: &str) -> String {
     let split = |text: &str| {
         let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.'));
         let (number, unit) = text.split_at(end.unwrap_or(text.len()));
@@ -94,4 +94,6 @@ pub fn humanise_value(value: &str) -> String {
 
 // Released names.
 #[doc(hidden)]
-pub use self::humanise_value as spoken;
+pub use self::StudyDesign as Design;
+#[doc(hidden)]
+pub use self::humanise_param_value as spoken;

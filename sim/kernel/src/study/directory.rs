@@ -16,21 +16,22 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::row::Row;
+use super::row::StudyRunRow;
 use crate::error::Error;
 use crate::hash::build_hash;
 use crate::json;
 use crate::result_store::{
-    OnMismatch, ResultFile, check_format, lock, parse_envelope, parse_lines, read, seal,
+    OnEnvelopeMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
+    parse_checksummed_lines, parse_envelope, read_if_exists,
 };
 
 /// The format that is written, and the latest that is read.
-const SCHEMA: u64 = 1;
+const SCHEMA_VERSION: u64 = 1;
 
 /// The contents of `envelope.json`.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Envelope {
+struct StudyEnvelope {
     schema: u64,
     /// The version of Wavetank.
     tool: String,
@@ -38,54 +39,62 @@ struct Envelope {
     program: String,
 }
 
-/// The result of [`Store::open`].
-pub struct OpenedStore {
+/// The result of [`StudyStore::open`].
+pub struct OpenedStudyStore {
     /// The open directory.
-    pub store: Store,
+    pub store: StudyStore,
     /// The number of corrupt lines that were dropped.
-    pub damaged: usize,
+    pub corrupt_lines: usize,
     /// The number of runs from a different build that were dropped.
-    pub foreign: usize,
+    pub other_build_runs: usize,
 }
 
 /// The locked results directory of a study.
-pub struct Store {
+pub struct StudyStore {
     /// The open `results.jsonl`.
     pub results_file: ResultFile,
-    rows: Rows,
+    rows: RowsByCellAndSeed,
 }
 
-type Rows = BTreeMap<(String, u64), Row>;
+type RowsByCellAndSeed = BTreeMap<(String, u64), StudyRunRow>;
 
-impl Store {
+impl StudyStore {
     /// Opens or creates a directory. `foreign` decides whether results from a different build are
     /// dropped or cause an error.
-    pub fn open(dir: &Path, foreign: OnMismatch) -> Result<OpenedStore, Error> {
+    pub fn open(dir: &Path, foreign: OnEnvelopeMismatch) -> Result<OpenedStudyStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
-        let lock = lock(dir)?;
+        let lock = lock_directory(dir)?;
         let program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
-        let envelope =
-            Envelope { schema: SCHEMA, tool: env!("CARGO_PKG_VERSION").to_string(), program };
-        let stored = read(&dir.join("envelope.json"))?;
+        let envelope = StudyEnvelope {
+            schema: SCHEMA_VERSION,
+            tool: env!("CARGO_PKG_VERSION").to_string(),
+            program,
+        };
+        let stored = read_if_exists(&dir.join("envelope.json"))?;
         let is_same_build =
-            stored.as_ref().is_none_or(|bytes| parse_envelope::<Envelope>(bytes) == envelope);
-        let bytes = read(&dir.join("results.jsonl"))?.unwrap_or_default();
-        if !is_same_build && foreign != OnMismatch::Replace && !bytes.is_empty() {
-            check_format(dir, &stored.unwrap_or_default(), SCHEMA)?;
+            stored.as_ref().is_none_or(|bytes| parse_envelope::<StudyEnvelope>(bytes) == envelope);
+        let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
+        if !is_same_build && foreign != OnEnvelopeMismatch::Replace && !bytes.is_empty() {
+            check_schema_version(dir, &stored.unwrap_or_default(), SCHEMA_VERSION)?;
             let dir = dir.display();
-            return Err(Error::data(format!(
+            return Err(Error::invalid_data(format!(
                 "{dir}: contains results from a different build; choose another --out, or \
                  discard them with --fresh"
             )));
         }
-        let (stored_rows, damaged) = parse(&bytes);
-        let (rows, damaged, foreign) = if is_same_build {
+        let (stored_rows, damaged) = parse_rows(&bytes);
+        let (rows, corrupt_lines, foreign) = if is_same_build {
             (stored_rows, damaged, 0)
         } else {
-            (Rows::new(), 0, stored_rows.len())
+            (RowsByCellAndSeed::new(), 0, stored_rows.len())
         };
-        let results_file = ResultFile::create(dir, lock, &envelope, &render_rows(&rows))?;
-        Ok(OpenedStore { store: Store { results_file, rows }, damaged, foreign })
+        let results_file =
+            ResultFile::create(dir, lock, &envelope, &format_checksummed_rows(&rows))?;
+        Ok(OpenedStudyStore {
+            store: StudyStore { results_file, rows },
+            corrupt_lines,
+            other_build_runs: foreign,
+        })
     }
 
     /// Discards all stored results.
@@ -95,49 +104,49 @@ impl Store {
     }
 
     /// Returns the stored result of a seed in the cell with this input hash.
-    pub fn row(&self, cell: &str, seed: u64) -> Option<&Row> {
+    pub fn row(&self, cell: &str, seed: u64) -> Option<&StudyRunRow> {
         self.rows.get(&(cell.to_string(), seed))
     }
 
     /// Stores the result of a run.
-    pub fn append(&mut self, row: Row) -> Result<(), Error> {
+    pub fn append(&mut self, row: StudyRunRow) -> Result<(), Error> {
         self.results_file.append(&json::to_string(&row))?;
         self.rows.insert((row.cell.clone(), row.seed), row);
         Ok(())
     }
 
     /// Rewrites the results file, sorted by cell hash and seed.
-    pub fn sort(&mut self) -> Result<(), Error> {
-        self.results_file.write_if_changed(&render_rows(&self.rows))
+    pub fn rewrite_sorted(&mut self) -> Result<(), Error> {
+        self.results_file.write_if_changed(&format_checksummed_rows(&self.rows))
     }
 }
 
 /// Returns the intact rows and the number of corrupt lines.
-fn parse(bytes: &[u8]) -> (Rows, usize) {
-    let (rows, damaged) = parse_lines(bytes, |(_, text)| Row::parse(&text));
+fn parse_rows(bytes: &[u8]) -> (RowsByCellAndSeed, usize) {
+    let (rows, damaged) = parse_checksummed_lines(bytes, |(_, text)| StudyRunRow::parse(&text));
     (rows.into_iter().map(|row| ((row.cell.clone(), row.seed), row)).collect(), damaged)
 }
 
-fn render_rows(rows: &Rows) -> String {
-    rows.values().map(|row| seal(&json::to_string(row))).collect()
+fn format_checksummed_rows(rows: &RowsByCellAndSeed) -> String {
+    rows.values().map(|row| add_checksum(&json::to_string(row))).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use seed::check::Unit;
-    use seed::outcome::{Class, Verdict, exit};
+    use seed::check::MetricUnit;
+    use seed::outcome::{FailureClass, Verdict, exit};
     use serde_json::json;
 
     use super::*;
 
-    fn row(seed: u64, values: &[Option<(u64, usize)>]) -> Row {
-        let data = values.iter().map(|v| v.map(|(n, unit)| (n, Unit::ALL[unit])));
-        Row {
+    fn failed_run_row(seed: u64, values: &[Option<(u64, usize)>]) -> StudyRunRow {
+        let data = values.iter().map(|v| v.map(|(n, unit)| (n, MetricUnit::ALL[unit])));
+        StudyRunRow {
             cell: "c0ffee".to_string(),
             seed,
             verdict: Verdict::Fail,
-            class: Some(Class::Liveness),
+            class: Some(FailureClass::Liveness),
             load_ns: seed * 7,
             data: data.collect(),
         }
@@ -147,35 +156,38 @@ mod tests {
     fn store_keeps_runs_in_order_across_reopening() {
         let dir = std::env::temp_dir().join(format!("wavetank-store-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
-        let mut store = Store::open(&dir, OnMismatch::Refuse).unwrap().store;
+        let mut store = StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).unwrap().store;
         assert_eq!(
-            Store::open(&dir, OnMismatch::Refuse).err().unwrap().code,
+            StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).err().unwrap().exit_code,
             exit::IO,
             "the directory is locked"
         );
         for seed in [3, 1] {
-            store.append(row(seed, &[Some((9, 0)), None])).unwrap();
+            store.append(failed_run_row(seed, &[Some((9, 0)), None])).unwrap();
         }
-        store.sort().unwrap();
+        store.rewrite_sorted().unwrap();
         let bytes = std::fs::read(dir.join("results.jsonl")).unwrap();
         drop(store);
         let truncated = [&bytes[..], b"{\"half\""].concat();
         std::fs::write(dir.join("results.jsonl"), truncated).unwrap();
-        let OpenedStore { mut store, damaged, foreign } =
-            Store::open(&dir, OnMismatch::Refuse).unwrap();
-        assert_eq!((damaged, foreign), (1, 0));
-        assert_eq!(store.row("c0ffee", 3), Some(&row(3, &[Some((9, 0)), None])));
-        store.sort().unwrap();
+        let OpenedStudyStore { mut store, corrupt_lines, other_build_runs } =
+            StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).unwrap();
+        assert_eq!((corrupt_lines, other_build_runs), (1, 0));
+        assert_eq!(store.row("c0ffee", 3), Some(&failed_run_row(3, &[Some((9, 0)), None])));
+        store.rewrite_sorted().unwrap();
         assert_eq!(std::fs::read(dir.join("results.jsonl")).unwrap(), bytes);
         drop(store);
         std::fs::write(dir.join("envelope.json"), "{}").unwrap();
-        assert_eq!(Store::open(&dir, OnMismatch::Refuse).err().unwrap().code, exit::DATA);
-        let newer_envelope = json!({"schema": SCHEMA + 1, "tool": "9.1.0"}).to_string();
+        assert_eq!(
+            StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).err().unwrap().exit_code,
+            exit::DATA
+        );
+        let newer_envelope = json!({"schema": SCHEMA_VERSION + 1, "tool": "9.1.0"}).to_string();
         std::fs::write(dir.join("envelope.json"), newer_envelope).unwrap();
-        let refused = Store::open(&dir, OnMismatch::Refuse).err().unwrap();
-        assert!(refused.text.contains("in format 2, written by version 9.1.0,"), "{refused:?}");
-        let opened = Store::open(&dir, OnMismatch::Replace).unwrap();
-        assert_eq!(opened.foreign, 2);
+        let refused = StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).err().unwrap();
+        assert!(refused.message.contains("in format 2, written by version 9.1.0,"), "{refused:?}");
+        let opened = StudyStore::open(&dir, OnEnvelopeMismatch::Replace).unwrap();
+        assert_eq!(opened.other_build_runs, 2);
         assert!(opened.store.row("c0ffee", 3).is_none());
         std::fs::remove_dir_all(&dir).unwrap();
     }
@@ -186,13 +198,13 @@ mod tests {
             seed in 0..u64::MAX / 8,
             values in prop::collection::vec(prop::option::of((any::<u64>(), 0usize..5)), 0..5),
         ) {
-            let row = row(seed, &values);
-            prop_assert_eq!(Row::parse(&json::to_string(&row)), Some(row));
+            let row = failed_run_row(seed, &values);
+            prop_assert_eq!(StudyRunRow::parse(&json::to_string(&row)), Some(row));
         }
 
         #[test]
         fn parsing_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = parse(&bytes);
+            let _ = parse_rows(&bytes);
         }
     }
 }

@@ -3,81 +3,96 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::advice::{Cell, Table};
+use super::advice::{StudyCell, StudyTable};
 use super::cells::LoadedStudy;
-use super::directory::Store;
-use super::row::Row;
-use crate::error::worst;
+use super::directory::StudyStore;
+use super::row::StudyRunRow;
+use crate::error::worst_exit_code;
 
 /// The result of a study.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct StudyResult {
     /// The study and its cells.
-    pub loaded: LoadedStudy,
+    pub loaded_study: LoadedStudy,
     /// The seeds of every cell.
     pub seeds: Range<u64>,
     /// The measurements of every seed in every cell.
-    pub table: Table,
+    pub table: StudyTable,
     /// The number of runs in each cell that did not pass.
-    pub failed: Vec<u64>,
+    pub failed_runs_per_cell: Vec<u64>,
     /// The runs that did not pass, grouped by kind, in order of first occurrence.
-    pub failures: Vec<FailedRuns>,
+    pub failures_by_kind: Vec<FailedRunGroup>,
     /// The worst exit code of the runs that ended early, or 0.
     pub exit_code: i32,
     /// The name of this program, for commands that rerun a seed.
-    pub program: &'static str,
+    pub program_name: &'static str,
 }
 
 /// Runs that failed in the same way.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct FailedRuns {
+pub struct FailedRunGroup {
     /// The name of the failure class, or of the verdict if there is no class.
     pub kind: &'static str,
     /// The number of runs.
-    pub runs: u64,
+    pub run_count: u64,
     /// The cell index of the first such run.
-    pub cell: usize,
+    pub first_cell: usize,
     /// The seed of the first such run.
-    pub seed: u64,
+    pub first_seed: u64,
 }
 
 impl StudyResult {
     /// Aggregates the stored runs. `keys` holds the hash of each cell's inputs.
     pub(super) fn new(
-        loaded: LoadedStudy,
+        loaded_study: LoadedStudy,
         keys: &[String],
         seeds: Range<u64>,
-        store: &Store,
-        program: &'static str,
+        store: &StudyStore,
+        program_name: &'static str,
     ) -> StudyResult {
-        let columns = &loaded.study.columns;
-        let mut table = Table { cells: Vec::new(), units: vec![None; columns.len()] };
-        let mut failed = vec![0; keys.len()];
+        let columns = &loaded_study.study.columns;
+        let mut table = StudyTable { cells: Vec::new(), units: vec![None; columns.len()] };
+        let mut failed_runs_per_cell = vec![0; keys.len()];
         let mut codes = BTreeSet::new();
-        let mut failures: Vec<FailedRuns> = Vec::new();
-        for (cell, (key, params)) in keys.iter().zip(&loaded.cells).enumerate() {
+        let mut failures_by_kind: Vec<FailedRunGroup> = Vec::new();
+        for (first_cell, (key, params)) in keys.iter().zip(&loaded_study.cell_params).enumerate() {
             let mut values = vec![Vec::new(); columns.len()];
-            for seed in seeds.clone() {
-                let row = store.row(key, seed);
-                if let Some(kind) = row.and_then(Row::failure) {
-                    failed[cell] += 1;
-                    match failures.iter_mut().find(|f| f.kind == kind) {
-                        Some(group) => group.runs += 1,
-                        None => failures.push(FailedRuns { kind, runs: 1, cell, seed }),
+            for first_seed in seeds.clone() {
+                let row = store.row(key, first_seed);
+                if let Some(kind) = row.and_then(StudyRunRow::failure_name) {
+                    failed_runs_per_cell[first_cell] += 1;
+                    match failures_by_kind.iter_mut().find(|f| f.kind == kind) {
+                        Some(group) => group.run_count += 1,
+                        None => failures_by_kind.push(FailedRunGroup {
+                            kind,
+                            run_count: 1,
+                            first_cell,
+                            first_seed,
+                        }),
                     }
                 }
-                codes.extend(row.filter(|row| !row.is_complete()).map(Row::exit_code));
-                let complete = row.filter(|row| row.is_complete());
+                codes
+                    .extend(row.filter(|row| !row.ran_to_completion()).map(StudyRunRow::exit_code));
+                let complete = row.filter(|row| row.ran_to_completion());
                 for (i, column) in columns.iter().enumerate() {
                     let datum = complete.and_then(|row| Some((row, (*row.data.get(i)?)?)));
-                    values[i].push(datum.and_then(|(row, d)| column.number(d, row.load_ns)));
+                    values[i]
+                        .push(datum.and_then(|(row, d)| column.convert_raw_value(d, row.load_ns)));
                     table.units[i] = table.units[i].or(datum.map(|(_, (_, unit))| unit));
                 }
             }
-            table.cells.push(Cell::of(params.clone(), values));
+            table.cells.push(StudyCell::of(params.clone(), values));
         }
-        StudyResult { loaded, seeds, table, failed, failures, exit_code: worst(codes), program }
+        StudyResult {
+            loaded_study,
+            seeds,
+            table,
+            failed_runs_per_cell,
+            failures_by_kind,
+            exit_code: worst_exit_code(codes),
+            program_name,
+        }
     }
 }

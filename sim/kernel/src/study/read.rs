@@ -7,21 +7,21 @@
 
 use std::ops::Range;
 
-use host::settings::{Text, Word, nearest};
+use host::settings::{Keyword, Text, suggest_spelling};
 use host::unit::{parse_duration, parse_size};
 
 use super::column::Column;
-use super::definition::{Constraint, Map, Recommend, Study};
-use super::design::{CELLS_MAX, Design, Param};
-use crate::library::{Library, LoadError, resolve_adjacent};
-use seed::check::Unit;
-use seed::doc::{Doc, Problem, Reader};
+use super::definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
+use super::design::{CELLS_MAX, Param, StudyDesign};
+use crate::library::{Library, LoadError, resolve_sibling_file};
+use seed::check::MetricUnit;
+use seed::doc::{Problem, SettingsReader, TomlDoc};
 use seed::registry::Registry;
 use seed::scenario::Compare;
 
 host::settings! {
     /// The top-level keys of a study file.
-    pub struct Head {
+    pub struct StudyTopLevelKeys {
         /// A one-line title.
         title: Text = "";
         /// The question that the study answers, and why it matters.
@@ -32,11 +32,11 @@ host::settings! {
         seeds: Text = "0..20";
         /// Whether `update-results` runs this study by default. A slow study is only run when it is
         /// named.
-        blessed: Word = "false", "true|false";
+        blessed: Keyword = "false", "true|false";
     }
 
     /// The scalar keys of `[recommend]`.
-    pub struct RecommendHead {
+    pub struct RecommendKeys {
         /// The column whose mean is minimised.
         minimise: Text = "";
         /// The column that shows the cost of moving from the baseline `against` to the recommended
@@ -47,57 +47,57 @@ host::settings! {
     }
 
     /// The colour scale of a heat map.
-    pub enum Scale { Linear = "linear", Log = "log" }
+    pub enum ColourScale { Linear = "linear", Log = "log" }
 
     /// The scalar keys of `[map]`.
-    pub struct MapHead {
+    pub struct HeatMapKeys {
         /// The parameter on the horizontal axis.
         x: Text = "";
         /// The parameter on the vertical axis, from top to bottom.
         y: Text = "";
         /// The colour scale.
-        scale: Scale = "linear";
+        scale: ColourScale = "linear";
     }
 }
 
 impl Library {
     /// Loads a study by name or path.
     pub fn study(&self, name_or_path: &str) -> Result<Study, LoadError> {
-        let (name, file, text) = self.study_file(name_or_path)?;
-        let doc = Doc::parse(&file, &text, "").map_err(LoadError::Data)?;
+        let (name, file, text) = self.read_study_file(name_or_path)?;
+        let doc = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
         let mut study = Study::read(&name, &doc, self.registry).map_err(LoadError::Data)?;
-        resolve_adjacent(name_or_path, &mut study.scenario);
+        resolve_sibling_file(name_or_path, &mut study.scenario);
         Ok(study)
     }
 }
 
 impl Study {
     /// Builds a study from its parsed file, or returns all the errors in it.
-    pub fn read(name: &str, doc: &Doc, registry: &Registry) -> Result<Study, Vec<Problem>> {
-        let mut reader = Reader::new(doc);
+    pub fn read(name: &str, doc: &TomlDoc, registry: &Registry) -> Result<Study, Vec<Problem>> {
+        let mut reader = SettingsReader::new(doc);
         let r = &mut reader;
-        let head: Head = r.settings("", "");
+        let head: StudyTopLevelKeys = r.settings("", "");
         for (key, text) in [("title", &head.title), ("scenario", &head.scenario)] {
             if text.0.is_empty() {
-                r.problem(key, format!("a study needs `{key}`"));
+                r.add_problem(key, format!("a study needs `{key}`"));
             }
         }
         let seeds = parse_seed_range(&head.seeds.0).unwrap_or_else(|why| {
-            r.problem("seeds", why);
+            r.add_problem("seeds", why);
             0..1
         });
-        let sets = read_sets(r);
+        let sets = read_overrides(r);
         let params = read_params(r);
         let design = read_design(r, &params);
         let columns = read_columns(r, registry);
         let constraints = read_constraints(r, &columns);
-        let minimise = r.many("pareto", "minimise");
+        let minimise = r.read_list("pareto", "minimise");
         let minimise =
             minimise.iter().filter_map(|n| find_column(r, "pareto.minimise", n, &columns));
         let minimise = minimise.collect();
-        let recommend = read_recommend(r, &params, &columns, &design);
-        let turns = read_turns(r, &columns);
-        let map = read_map(r, &params, &columns);
+        let recommend = read_recommendation_rule(r, &params, &columns, &design);
+        let turns = read_turns_constraint(r, &columns);
+        let map = read_heat_map_spec(r, &params, &columns);
         r.finish();
         if !reader.problems.is_empty() {
             return Err(reader.problems);
@@ -107,11 +107,11 @@ impl Study {
             title: head.title.0,
             about: head.about.0,
             scenario: head.scenario.0,
-            place: location(doc, "scenario"),
+            place: key_location(doc, "scenario"),
             seeds,
             blessed: head.blessed.0 == "true",
             sets,
-            sets_place: location(doc, "set"),
+            sets_place: key_location(doc, "set"),
             params,
             design,
             columns,
@@ -125,7 +125,7 @@ impl Study {
 }
 
 /// Returns the `file:line:column` of a key, or an empty string if it is absent.
-fn location(doc: &Doc, key: &str) -> String {
+fn key_location(doc: &TomlDoc, key: &str) -> String {
     doc.get(key).map_or(String::new(), |item| item.place.clone())
 }
 
@@ -137,27 +137,38 @@ fn parse_seed_range(text: &str) -> Result<Range<u64>, String> {
     }
 }
 
-fn read_sets(r: &mut Reader<'_>) -> Vec<(String, String)> {
+fn read_overrides(r: &mut SettingsReader<'_>) -> Vec<(String, String)> {
     let mut out = Vec::new();
-    for text in r.many("", "set") {
+    for text in r.read_list("", "set") {
         match text.split_once('=') {
             Some((key, value)) => out.push((key.trim().to_string(), value.trim().to_string())),
-            None => r.problem("set", format!("`{text}` must have the form KEY=VALUE")),
+            None => r.add_problem("set", format!("`{text}` must have the form KEY=VALUE")),
         }
     }
     out
 }
 
 /// Reports an unknown name, and suggests the closest match.
-fn report_unknown_name(r: &mut Reader<'_>, key: &str, noun: &str, name: &str, known: Vec<&str>) {
-    let hint = match nearest(name, known.iter().copied()) {
+fn report_unknown_name(
+    r: &mut SettingsReader<'_>,
+    key: &str,
+    noun: &str,
+    name: &str,
+    known: Vec<&str>,
+) {
+    let hint = match suggest_spelling(name, known.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("expected one of: {}", known.join(", ")),
     };
-    r.problem(key, format!("unknown {noun} `{name}`; {hint}"));
+    r.add_problem(key, format!("unknown {noun} `{name}`; {hint}"));
 }
 
-fn find_column(r: &mut Reader<'_>, key: &str, name: &str, columns: &[Column]) -> Option<usize> {
+fn find_column(
+    r: &mut SettingsReader<'_>,
+    key: &str,
+    name: &str,
+    columns: &[Column],
+) -> Option<usize> {
     let index = columns.iter().position(|c| c.name == name);
     if index.is_none() {
         let known = columns.iter().map(|c| c.name.as_str()).collect();
@@ -166,7 +177,12 @@ fn find_column(r: &mut Reader<'_>, key: &str, name: &str, columns: &[Column]) ->
     index
 }
 
-fn find_param(r: &mut Reader<'_>, key: &str, name: &str, params: &[Param]) -> Option<usize> {
+fn find_param(
+    r: &mut SettingsReader<'_>,
+    key: &str,
+    name: &str,
+    params: &[Param],
+) -> Option<usize> {
     let index = params.iter().position(|p| p.name == name);
     if index.is_none() {
         report_unknown_name(
@@ -180,71 +196,73 @@ fn find_param(r: &mut Reader<'_>, key: &str, name: &str, params: &[Param]) -> Op
     index
 }
 
-fn read_params(r: &mut Reader<'_>) -> Vec<Param> {
+fn read_params(r: &mut SettingsReader<'_>) -> Vec<Param> {
     let mut out: Vec<Param> = Vec::new();
-    let has_cell_list = r.tables("cell") > 0;
-    for i in 0..r.tables("param") {
+    let has_cell_list = r.declare_and_count_tables("cell") > 0;
+    for i in 0..r.declare_and_count_tables("param") {
         let section = format!("param.{i}");
-        let name = r.one(&section, "name").unwrap_or_default();
-        let keys = r.many(&section, "keys");
-        let values = r.many(&section, "values");
+        let name = r.read_scalar(&section, "name").unwrap_or_default();
+        let keys = r.read_list(&section, "keys");
+        let values = r.read_list(&section, "values");
         if name.is_empty() || name.contains(['=', '.', ' ']) {
-            r.problem(&section, "a parameter needs a `name` without spaces, dots or `=`");
+            r.add_problem(&section, "a parameter needs a `name` without spaces, dots or `=`");
         }
         if out.iter().any(|p| p.name == name) {
-            r.problem(&section, format!("two parameters are named `{name}`"));
+            r.add_problem(&section, format!("two parameters are named `{name}`"));
         }
         if keys.is_empty() {
-            r.problem(&section, "a parameter needs `keys`, the scenario keys that it sets");
+            r.add_problem(&section, "a parameter needs `keys`, the scenario keys that it sets");
         }
         match (has_cell_list, values.is_empty()) {
-            (false, true) => r.problem(
+            (false, true) => r.add_problem(
                 &section,
                 "a parameter needs `values`, unless [[cell]] tables list the cells",
             ),
-            (true, false) => r.problem(
+            (true, false) => r.add_problem(
                 &section,
                 "remove `values`: the [[cell]] tables give this parameter's values",
             ),
             _ => {}
         }
         if let Some(duplicate) = (1..values.len()).find(|i| values[..*i].contains(&values[*i])) {
-            r.problem(
+            r.add_problem(
                 &format!("{section}.values"),
                 format!("`{}` is listed twice", values[duplicate]),
             );
         }
-        let place = location(r.doc, &format!("{section}.keys"));
+        let place = key_location(r.doc, &format!("{section}.keys"));
         out.push(Param { name, keys, values, place });
     }
     if out.is_empty() {
-        r.problem("param", "a study needs at least one [[param]]");
+        r.add_problem("param", "a study needs at least one [[param]]");
     }
     out
 }
 
-fn read_design(r: &mut Reader<'_>, params: &[Param]) -> Design {
+fn read_design(r: &mut SettingsReader<'_>, params: &[Param]) -> StudyDesign {
     let mut cells = Vec::new();
-    for i in 0..r.tables("cell") {
+    for i in 0..r.declare_and_count_tables("cell") {
         let section = format!("cell.{i}");
         let mut cell = Vec::new();
         for param in params {
-            match r.one(&section, &param.name) {
+            match r.read_scalar(&section, &param.name) {
                 Some(value) => cell.push(value),
-                None => r.problem(&section, format!("this cell has no value for `{}`", param.name)),
+                None => {
+                    r.add_problem(&section, format!("this cell has no value for `{}`", param.name))
+                }
             }
         }
         cells.push(cell);
     }
-    let design = if cells.is_empty() { Design::Grid } else { Design::List(cells) };
+    let design = if cells.is_empty() { StudyDesign::Grid } else { StudyDesign::List(cells) };
     let count = design.count(params);
     if count > CELLS_MAX {
-        r.problem("param", format!("the study has {count} cells; the limit is {CELLS_MAX}"));
+        r.add_problem("param", format!("the study has {count} cells; the limit is {CELLS_MAX}"));
     }
     design
 }
 
-fn read_columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
+fn read_columns(r: &mut SettingsReader<'_>, registry: &Registry) -> Vec<Column> {
     let mut positions: Vec<(usize, usize, String)> = Vec::new();
     for name in r.doc.children("measures") {
         let place = r.doc.get(&format!("measures.{name}")).map(|item| item.place.clone());
@@ -257,12 +275,15 @@ fn read_columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
     let mut out = Vec::new();
     for (_, _, name) in positions {
         let key = format!("measures.{name}");
-        let Some(text) = r.one("measures", &name) else { continue };
+        let Some(text) = r.read_scalar("measures", &name) else { continue };
         match Column::parse(&name, &text) {
-            Err(why) => r.problem(&key, why),
+            Err(why) => r.add_problem(&key, why),
             Ok(column) if !registry.measures.iter().any(|m| m.0 == column.word) => {
                 let known = registry.measures.iter().map(|m| m.0);
-                r.problem(&key, seed::registry::unknown("metric", &column.word, known));
+                r.add_problem(
+                    &key,
+                    seed::registry::unknown_name_error("metric", &column.word, known),
+                );
                 // Keep the column, so that references to it do not cause further errors.
                 out.push(column);
             }
@@ -270,38 +291,45 @@ fn read_columns(r: &mut Reader<'_>, registry: &Registry) -> Vec<Column> {
         }
     }
     if out.is_empty() && r.problems.is_empty() {
-        r.problem("measures", "a study needs a [measures] table with entries NAME = \"METRIC\"");
+        r.add_problem(
+            "measures",
+            "a study needs a [measures] table with entries NAME = \"METRIC\"",
+        );
     }
     out
 }
 
-fn read_constraints(r: &mut Reader<'_>, columns: &[Column]) -> Vec<Constraint> {
-    let sections = (0..r.tables("constraint")).map(|i| format!("constraint.{i}"));
+fn read_constraints(r: &mut SettingsReader<'_>, columns: &[Column]) -> Vec<Constraint> {
+    let sections = (0..r.declare_and_count_tables("constraint")).map(|i| format!("constraint.{i}"));
     sections.filter_map(|section| read_constraint(r, &section, columns)).collect()
 }
 
-fn read_turns(r: &mut Reader<'_>, columns: &[Column]) -> Option<Constraint> {
+fn read_turns_constraint(r: &mut SettingsReader<'_>, columns: &[Column]) -> Option<Constraint> {
     if r.doc.has_table("turns") { read_constraint(r, "turns", columns) } else { None }
 }
 
 /// Reads the bound in the `mean` key of `section`.
-fn read_constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Option<Constraint> {
-    let Some(text) = r.one(section, "mean") else {
-        r.problem(section, "a constraint needs `mean = \"NAME <= VALUE\"`");
+fn read_constraint(
+    r: &mut SettingsReader<'_>,
+    section: &str,
+    columns: &[Column],
+) -> Option<Constraint> {
+    let Some(text) = r.read_scalar(section, "mean") else {
+        r.add_problem(section, "a constraint needs `mean = \"NAME <= VALUE\"`");
         return None;
     };
     let key = format!("{section}.mean");
     let Some((name, compare, value)) = Compare::split(&text) else {
-        r.problem(&key, format!("`{text}` is not a valid constraint; write \"NAME <= VALUE\""));
+        r.add_problem(&key, format!("`{text}` is not a valid constraint; write \"NAME <= VALUE\""));
         return None;
     };
     let Some((bound, unit)) = parse_bound(value) else {
-        r.problem(&key, format!("`{value}` is not a number, a duration or a size"));
+        r.add_problem(&key, format!("`{value}` is not a number, a duration or a size"));
         return None;
     };
     let column = find_column(r, &key, name, columns)?;
     if unit.is_some() && columns[column].per.is_some() {
-        r.problem(
+        r.add_problem(
             &key,
             format!("`{name}` is a rate, so its bound must be a plain number without a unit"),
         );
@@ -311,27 +339,27 @@ fn read_constraint(r: &mut Reader<'_>, section: &str, columns: &[Column]) -> Opt
 
 /// Parses a bound. Returns its value (milliseconds for a duration, bytes for a size) and its unit,
 /// if any.
-fn parse_bound(text: &str) -> Option<(f64, Option<Unit>)> {
+fn parse_bound(text: &str) -> Option<(f64, Option<MetricUnit>)> {
     if let Ok(time) = parse_duration(text) {
-        return Some((host::unit::nanos(time) as f64 / 1e6, Some(Unit::Time)));
+        return Some((host::unit::nanos(time) as f64 / 1e6, Some(MetricUnit::Time)));
     }
     if let Ok(size) = parse_size(text) {
-        return Some((size.0 as f64, Some(Unit::Bytes)));
+        return Some((size.0 as f64, Some(MetricUnit::Bytes)));
     }
     let plain = text.parse::<f64>().ok().filter(|n| n.is_finite());
     plain.map(|n| (n, None))
 }
 
-fn read_recommend(
-    r: &mut Reader<'_>,
+fn read_recommendation_rule(
+    r: &mut SettingsReader<'_>,
     params: &[Param],
     columns: &[Column],
-    design: &Design,
-) -> Option<Recommend> {
-    let head: RecommendHead = r.settings("recommend", "");
-    let by = r.many("recommend", "by");
+    design: &StudyDesign,
+) -> Option<RecommendationRule> {
+    let head: RecommendKeys = r.settings("recommend", "");
+    let by = r.read_list("recommend", "by");
     let by = by.iter().filter_map(|name| find_param(r, "recommend.by", name, params)).collect();
-    let count = r.doc.count("recommend.against");
+    let count = r.doc.count_tables("recommend.against");
     let sections: Vec<String> = match count {
         0 => vec!["recommend.against".to_string()],
         _ => (0..count).map(|i| format!("recommend.against.{i}")).collect(),
@@ -339,46 +367,51 @@ fn read_recommend(
     let cells = design.cells(params, &[]);
     let mut against = Vec::new();
     for section in sections.iter().filter(|s| r.doc.has_table(s)) {
-        let row: Vec<Option<String>> = params.iter().map(|p| r.one(section, &p.name)).collect();
+        let row: Vec<Option<String>> =
+            params.iter().map(|p| r.read_scalar(section, &p.name)).collect();
         let matches_row = |cell: &Vec<String>| {
             row.iter().zip(cell).all(|(want, value)| want.as_ref().is_none_or(|w| w == value))
         };
         if !cells.iter().any(matches_row) {
-            r.problem(section, "no cell of this study has these values");
+            r.add_problem(section, "no cell of this study has these values");
         }
         against.push(row);
     }
     if !r.doc.has_table("recommend") {
         return None;
     }
-    let optional_column = |r: &mut Reader<'_>, name: &str, text: &Text| {
+    let optional_column = |r: &mut SettingsReader<'_>, name: &str, text: &Text| {
         let key = format!("recommend.{name}");
         if text.0.is_empty() { None } else { find_column(r, &key, &text.0, columns) }
     };
     let price = optional_column(r, "price", &head.price);
     let gain = optional_column(r, "gain", &head.gain);
     if head.minimise.0.is_empty() {
-        r.problem("recommend", "[recommend] needs `minimise = NAME`, the column to minimise");
+        r.add_problem("recommend", "[recommend] needs `minimise = NAME`, the column to minimise");
     }
     let minimise = optional_column(r, "minimise", &head.minimise)?;
-    Some(Recommend { by, minimise, against, price, gain })
+    Some(RecommendationRule { by, minimise, against, price, gain })
 }
 
-fn read_map(r: &mut Reader<'_>, params: &[Param], columns: &[Column]) -> Option<Map> {
-    let head: MapHead = r.settings("map", "");
+fn read_heat_map_spec(
+    r: &mut SettingsReader<'_>,
+    params: &[Param],
+    columns: &[Column],
+) -> Option<HeatMapSpec> {
+    let head: HeatMapKeys = r.settings("map", "");
     if !r.doc.has_table("map") {
         return None;
     }
     let x = find_param(r, "map.x", &head.x.0, params)?;
     let y = find_param(r, "map.y", &head.y.0, params)?;
     if x == y {
-        r.problem("map.y", "`x` and `y` must not be the same parameter");
+        r.add_problem("map.y", "`x` and `y` must not be the same parameter");
     }
-    let names = r.many("map", "measure");
+    let names = r.read_list("map", "measure");
     if names.is_empty() {
-        r.problem("map", "[map] needs `measure = NAME`, the column that determines the colour");
+        r.add_problem("map", "[map] needs `measure = NAME`, the column that determines the colour");
     }
     let columns =
         names.iter().filter_map(|name| find_column(r, "map.measure", name, columns)).collect();
-    Some(Map { x, y, columns, log: head.scale == Scale::Log })
+    Some(HeatMapSpec { x, y, columns, log: head.scale == ColourScale::Log })
 }

@@ -2,30 +2,30 @@
 //! `results.jsonl`. Values are kept as integer nanoseconds and bytes. The study converts and
 //! aggregates them after all runs have finished.
 
-use seed::check::Unit;
-use seed::outcome::{Class, Outcome, Verdict, exit};
+use seed::check::MetricUnit;
+use seed::outcome::{FailureClass, Outcome, Verdict, exit};
 use serde::{Deserialize, Serialize};
 
-use super::column::{Column, Datum};
+use super::column::{Column, RawMetric};
 
 /// The result of one run of a cell.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(into = "StoredRow")]
-pub struct Row {
+#[serde(into = "StoredStudyRunRow")]
+pub struct StudyRunRow {
     /// The hash of the cell's inputs.
     pub cell: String,
     pub seed: u64,
     pub verdict: Verdict,
-    pub class: Option<Class>,
+    pub class: Option<FailureClass>,
     /// The virtual duration of the load phase, in nanoseconds.
     pub load_ns: u64,
     /// The measurements, by column.
-    pub data: Vec<Option<Datum>>,
+    pub data: Vec<Option<RawMetric>>,
 }
 
-/// A [`Row`] in the format of the file.
+/// A [`StudyRunRow`] in the format of the file.
 #[derive(Serialize, Deserialize)]
-struct StoredRow {
+struct StoredStudyRunRow {
     cell: String,
     seed: u64,
     verdict: Verdict,
@@ -36,26 +36,26 @@ struct StoredRow {
     units: Vec<Option<String>>,
 }
 
-impl From<Row> for StoredRow {
-    fn from(row: Row) -> StoredRow {
+impl From<StudyRunRow> for StoredStudyRunRow {
+    fn from(row: StudyRunRow) -> StoredStudyRunRow {
         let data = || row.data.iter().copied();
-        StoredRow {
+        StoredStudyRunRow {
             seed: row.seed,
             verdict: row.verdict,
-            class: row.class.map_or("", Class::word).to_string(),
+            class: row.class.map_or("", FailureClass::word).to_string(),
             load_ns: row.load_ns,
             values: data().map(|datum| Some(datum?.0)).collect(),
-            units: data().map(|datum| Some(datum?.1.word().to_string())).collect(),
+            units: data().map(|datum| Some(datum?.1.as_str().to_string())).collect(),
             cell: row.cell,
         }
     }
 }
 
-impl Row {
+impl StudyRunRow {
     /// Extracts the metrics that `columns` need from the outcome of a run.
-    pub fn of(cell: &str, outcome: &Outcome, columns: &[Column]) -> Row {
+    pub fn of(cell: &str, outcome: &Outcome, columns: &[Column]) -> StudyRunRow {
         let datum = |column: &Column| outcome.measure(&column.word).map(|m| (m.value, m.unit));
-        Row {
+        StudyRunRow {
             cell: cell.to_string(),
             seed: outcome.seed,
             verdict: outcome.verdict,
@@ -66,8 +66,8 @@ impl Row {
     }
 
     /// Returns the row for a run that killed its worker.
-    pub fn worker_died(cell: &str, seed: u64, class: Class) -> Row {
-        Row {
+    pub fn for_dead_worker(cell: &str, seed: u64, class: FailureClass) -> StudyRunRow {
+        StudyRunRow {
             cell: cell.to_string(),
             seed,
             verdict: Verdict::Fail,
@@ -78,16 +78,16 @@ impl Row {
     }
 
     /// Parses a stored line or a worker's response.
-    pub fn parse(text: &str) -> Option<Row> {
-        let StoredRow { cell, seed, verdict, class, load_ns, values, units } =
+    pub fn parse(text: &str) -> Option<StudyRunRow> {
+        let StoredStudyRunRow { cell, seed, verdict, class, load_ns, values, units } =
             serde_json::from_str(text).ok()?;
-        let class = Class::ALL.iter().copied().find(|known| known.word() == class);
+        let class = FailureClass::ALL.iter().copied().find(|known| known.word() == class);
         let datum = |(value, unit): (Option<u64>, Option<String>)| {
             let unit = unit?;
-            Some((value?, Unit::ALL.into_iter().find(|known| known.word() == unit)?))
+            Some((value?, MetricUnit::ALL.into_iter().find(|known| known.as_str() == unit)?))
         };
         let data = values.into_iter().zip(units).map(datum).collect();
-        Some(Row { cell, seed, verdict, class, load_ns, data })
+        Some(StudyRunRow { cell, seed, verdict, class, load_ns, data })
     }
 
     /// The exit code of this run alone.
@@ -97,13 +97,13 @@ impl Row {
 
     /// The name of the failure class, or of the verdict if there is no class. `None` if the run
     /// passed.
-    pub fn failure(&self) -> Option<&'static str> {
-        let kind = self.class.map_or(self.verdict.word(), Class::word);
+    pub fn failure_name(&self) -> Option<&'static str> {
+        let kind = self.class.map_or(self.verdict.word(), FailureClass::word);
         (self.exit_code() != exit::OK).then_some(kind)
     }
 
     /// Whether the run reached its end, so that its measurements cover the whole load.
-    pub fn is_complete(&self) -> bool {
+    pub fn ran_to_completion(&self) -> bool {
         [exit::OK, exit::LIVENESS, exit::NOT_SHOWN, exit::VACUOUS].contains(&self.exit_code())
     }
 }
@@ -116,9 +116,9 @@ mod tests {
     #[test]
     fn stored_format_is_stable() {
         let line = r#"{"cell":"c0","class":"","load_ns":7,"seed":1,"units":["ms",null],"values":[9,null],"verdict":"pass"}"#;
-        let row = Row::parse(line).unwrap();
+        let row = StudyRunRow::parse(line).unwrap();
         assert_eq!((row.verdict, row.class), (Verdict::Pass, None));
-        assert_eq!(row.data, [Some((9, Unit::Time)), None]);
+        assert_eq!(row.data, [Some((9, MetricUnit::Time)), None]);
         assert_eq!(json::to_string(&row), line);
     }
 }

@@ -8,54 +8,56 @@ use std::collections::BTreeSet;
 
 use super::column::Column;
 use super::definition::Study;
-use super::design::{CELLS_MAX, Design, Param};
-use seed::doc::Doc;
+use super::design::{CELLS_MAX, Param, StudyDesign};
+use seed::doc::TomlDoc;
 
 use crate::changes::split_setting;
 use crate::error::Error;
-use crate::session::{Session, require_known};
+use crate::session::{Session, require_known_name};
 
 /// A study, and the overrides of its file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StudySpec {
-    /// The name or path of a study. With `vary`, it may be that of a scenario instead.
-    pub study: String,
+    /// The name or path of a study. With `varied_values`, it may be that of a scenario instead.
+    pub name_or_path: String,
     /// Fixed values for parameters of the study, or for other keys of its scenario.
-    pub sets: Vec<(String, String)>,
+    pub overrides: Vec<(String, String)>,
     /// Values for a parameter or any key, separated by commas, or by `|` if they contain commas.
-    pub vary: Vec<(String, String)>,
+    pub varied_values: Vec<(String, String)>,
     /// Extra columns: `METRIC`, `METRIC/hour` or `METRIC/second`.
-    pub measures: Vec<String>,
+    pub extra_metrics: Vec<String>,
     /// A scenario that replaces the study's own.
-    pub scenario: Option<String>,
+    pub scenario_override: Option<String>,
 }
 
 impl StudySpec {
     /// Returns a spec without overrides.
     pub fn new(study: &str) -> StudySpec {
-        StudySpec { study: study.to_string(), ..StudySpec::default() }
+        StudySpec { name_or_path: study.to_string(), ..StudySpec::default() }
     }
 
     /// Encodes the overrides as arguments for a worker.
-    pub(super) fn arguments(&self) -> Vec<String> {
+    pub(super) fn to_worker_args(&self) -> Vec<String> {
         let mut all = Vec::new();
-        all.extend(self.sets.iter().map(|(name, value)| format!("--set={name}={value}")));
-        all.extend(self.vary.iter().map(|(name, values)| format!("--vary={name}={values}")));
-        all.extend(self.measures.iter().map(|measure| format!("--measure={measure}")));
-        all.extend(self.scenario.iter().map(|scenario| format!("--scenario={scenario}")));
+        all.extend(self.overrides.iter().map(|(name, value)| format!("--set={name}={value}")));
+        all.extend(
+            self.varied_values.iter().map(|(name, values)| format!("--vary={name}={values}")),
+        );
+        all.extend(self.extra_metrics.iter().map(|measure| format!("--measure={measure}")));
+        all.extend(self.scenario_override.iter().map(|scenario| format!("--scenario={scenario}")));
         all
     }
 
-    /// The inverse of [`StudySpec::arguments`].
-    pub(super) fn from_arguments(study: &str, arguments: &[String]) -> Option<StudySpec> {
+    /// The inverse of [`StudySpec::to_worker_args`].
+    pub(super) fn from_worker_args(study: &str, arguments: &[String]) -> Option<StudySpec> {
         let mut spec = StudySpec::new(study);
         for argument in arguments {
             match argument.split_once('=')? {
-                ("--set", setting) => spec.sets.push(split_setting(setting)?),
-                ("--vary", setting) => spec.vary.push(split_setting(setting)?),
-                ("--measure", measure) => spec.measures.push(measure.to_string()),
-                ("--scenario", scenario) => spec.scenario = Some(scenario.to_string()),
+                ("--set", setting) => spec.overrides.push(split_setting(setting)?),
+                ("--vary", setting) => spec.varied_values.push(split_setting(setting)?),
+                ("--measure", measure) => spec.extra_metrics.push(measure.to_string()),
+                ("--scenario", scenario) => spec.scenario_override = Some(scenario.to_string()),
                 _ => return None,
             }
         }
@@ -64,25 +66,30 @@ impl StudySpec {
 
     /// Loads the study and applies all overrides except `sets`.
     pub fn load(&self, session: &Session) -> Result<Study, Error> {
-        let mut study = if self.is_scenario(session) {
+        let mut study = if self.names_a_scenario(session) {
             self.study_from_scenario(session)?
         } else {
-            session.library.study(&self.study)?
+            session.library.study(&self.name_or_path)?
         };
-        if let Some(scenario) = &self.scenario {
+        if let Some(scenario) = &self.scenario_override {
             study.scenario = scenario.clone();
             study.place = "--scenario".to_string();
         }
-        for (index, (name, values)) in self.vary.iter().enumerate() {
-            if self.vary[..index].iter().chain(&self.sets).any(|(other, _)| other == name) {
+        for (index, (name, values)) in self.varied_values.iter().enumerate() {
+            if self.varied_values[..index]
+                .iter()
+                .chain(&self.overrides)
+                .any(|(other, _)| other == name)
+            {
                 return Err(Error::usage(format!("--vary: `{name}` is given twice")));
             }
-            vary(&mut study, name, values).map_err(|why| Error::usage(format!("--vary: {why}")))?;
+            vary_param(&mut study, name, values)
+                .map_err(|why| Error::usage(format!("--vary: {why}")))?;
         }
-        for text in &self.measures {
+        for text in &self.extra_metrics {
             let column =
                 Column::parse("", text).map_err(|why| Error::usage(format!("--measure: {why}")))?;
-            require_known(
+            require_known_name(
                 &column.word,
                 session.registry.measures.iter().map(|m| m.0),
                 "--measure: unknown metric",
@@ -98,11 +105,11 @@ impl StudySpec {
         Ok(study)
     }
 
-    fn is_scenario(&self, session: &Session) -> bool {
-        let Ok(text) = session.library.study_text(&self.study) else {
-            return session.library.scenario_names().contains(&self.study);
+    fn names_a_scenario(&self, session: &Session) -> bool {
+        let Ok(text) = session.library.study_text(&self.name_or_path) else {
+            return session.library.scenario_names().contains(&self.name_or_path);
         };
-        let doc = Doc::parse(&self.study, &text, "");
+        let doc = TomlDoc::parse(&self.name_or_path, &text, "");
         doc.is_ok_and(|doc| {
             doc.get("scenario").is_none() && (doc.has_table("cluster") || doc.get("like").is_some())
         })
@@ -110,14 +117,14 @@ impl StudySpec {
 
     /// Builds a study from a scenario. It uses the scenario's columns unless `measures` is set.
     fn study_from_scenario(&self, session: &Session) -> Result<Study, Error> {
-        let scenario = session.scenario(&self.study, &[])?;
+        let scenario = session.load_scenario(&self.name_or_path, &[])?;
         let usage_error = |hint| {
-            Err(Error::usage(format!("`{}` is a scenario, not a study; {hint}", self.study)))
+            Err(Error::usage(format!("`{}` is a scenario, not a study; {hint}", self.name_or_path)))
         };
-        if self.vary.is_empty() {
+        if self.varied_values.is_empty() {
             return usage_error("to study it, choose a key to vary with --vary KEY=A,B");
         }
-        if self.measures.is_empty() && scenario.columns.is_empty() {
+        if self.extra_metrics.is_empty() && scenario.columns.is_empty() {
             return usage_error(
                 "to study it, choose a metric, for example with --measure write_p99",
             );
@@ -128,18 +135,18 @@ impl StudySpec {
             name: scenario.name.clone(),
             title: scenario.head.title.0.clone(),
             about: String::new(),
-            scenario: self.study.clone(),
+            scenario: self.name_or_path.clone(),
             place: String::new(),
             seeds: 0..20,
             blessed: false,
             sets: Vec::new(),
             sets_place: String::new(),
             params: Vec::new(),
-            design: Design::Grid,
+            design: StudyDesign::Grid,
             columns: scenario
                 .columns
                 .iter()
-                .filter(|_| self.measures.is_empty())
+                .filter(|_| self.extra_metrics.is_empty())
                 .map(column)
                 .collect(),
             constraints: Vec::new(),
@@ -153,7 +160,7 @@ impl StudySpec {
 
 /// Combines every cell with each of `values` for the parameter `name`. Adds the parameter if none
 /// has that name or sets that key.
-fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
+fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
     let separator = if values.contains('|') { '|' } else { ',' };
     let values: Vec<String> =
         values.split(separator).map(|value| value.trim().to_string()).collect();
@@ -161,17 +168,22 @@ fn vary(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
         return Err(format!("a value of `{name}` is empty or is listed twice"));
     }
     let sets_key = |p: &Param| p.keys.iter().any(|k| k == name || k.ends_with(&format!(".{name}")));
-    let index = study.param(name).or(study.params.iter().position(sets_key)).unwrap_or_else(|| {
-        let keys = vec![name.to_string()];
-        let name = name.to_string();
-        study.params.push(Param { name, keys, values: Vec::new(), place: String::new() });
-        study.recommend.iter_mut().flat_map(|r| &mut r.against).for_each(|cell| cell.push(None));
-        study.params.len() - 1
-    });
+    let index =
+        study.param_index(name).or(study.params.iter().position(sets_key)).unwrap_or_else(|| {
+            let keys = vec![name.to_string()];
+            let name = name.to_string();
+            study.params.push(Param { name, keys, values: Vec::new(), place: String::new() });
+            study
+                .recommend
+                .iter_mut()
+                .flat_map(|r| &mut r.against)
+                .for_each(|cell| cell.push(None));
+            study.params.len() - 1
+        });
     study.params[index].place = "--vary".to_string();
     match &mut study.design {
-        Design::Grid => study.params[index].values = values,
-        Design::List(cells) => {
+        StudyDesign::Grid => study.params[index].values = values,
+        StudyDesign::List(cells) => {
             let with_value = |cell: &[String], value: &String| {
                 [
                     &cell[..index],
@@ -201,13 +213,13 @@ mod tests {
     #[test]
     fn arguments_round_trip() {
         let spec = StudySpec {
-            study: "a/b.toml".to_string(),
-            sets: vec![("profile.disk_sync".into(), "p0 1ms, p100 2ms".into())],
-            vary: vec![("heartbeat".into(), "a=1|b,c".into())],
-            measures: vec!["elections/hour".into(), "write_p99".into()],
-            scenario: Some("x=y.toml".into()),
+            name_or_path: "a/b.toml".to_string(),
+            overrides: vec![("profile.disk_sync".into(), "p0 1ms, p100 2ms".into())],
+            varied_values: vec![("heartbeat".into(), "a=1|b,c".into())],
+            extra_metrics: vec!["elections/hour".into(), "write_p99".into()],
+            scenario_override: Some("x=y.toml".into()),
         };
-        assert_eq!(StudySpec::from_arguments("a/b.toml", &spec.arguments()), Some(spec));
-        assert_eq!(StudySpec::from_arguments("s", &["--unknown=1".to_string()]), None);
+        assert_eq!(StudySpec::from_worker_args("a/b.toml", &spec.to_worker_args()), Some(spec));
+        assert_eq!(StudySpec::from_worker_args("s", &["--unknown=1".to_string()]), None);
     }
 }

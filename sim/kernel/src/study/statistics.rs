@@ -12,14 +12,14 @@
 //!
 //! Not supported: bias correction, and confidence intervals of quantiles. If all seeds have the
 //! same value, the bootstrap interval has zero width, however few seeds there are. Intervals of
-//! fewer than [`INTERVAL_SEEDS`] seeds are not shown.
+//! fewer than [`INTERVAL_SEEDS_MIN`] seeds are not shown.
 
 use host::statistics::quantile;
-use seed::draw::mix;
+use seed::draw::hash_pair;
 
 /// The minimum number of seeds for a confidence interval. With fewer, it would only be the range of
 /// the values.
-pub const INTERVAL_SEEDS: usize = 3;
+pub const INTERVAL_SEEDS_MIN: usize = 3;
 /// The number of bootstrap resamples per confidence interval.
 pub const RESAMPLES: u64 = 1_000;
 /// The maximum number of resamples in which a percentage may be undefined. With more, it gets no
@@ -28,7 +28,7 @@ const UNDEFINED_RESAMPLES_MAX: usize = 24;
 
 /// Summary statistics of a metric over the seeds of a cell, in the metric's unit.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Summary {
+pub struct SummaryStatistics {
     /// The number of seeds.
     pub seeds: usize,
     /// The mean.
@@ -70,27 +70,33 @@ impl Estimate {
 
     /// Returns whether there are enough seeds to show the confidence interval.
     pub fn has_interval(&self) -> bool {
-        self.seeds >= INTERVAL_SEEDS
+        self.seeds >= INTERVAL_SEEDS_MIN
     }
 
     /// Returns the negated estimate.
-    pub fn reversed(self) -> Estimate {
+    pub fn negated(self) -> Estimate {
         Estimate { value: -self.value, low: -self.high, high: -self.low, ..self }
+    }
+
+    /// The released name of [`Self::negated`].
+    #[doc(hidden)]
+    pub fn reversed(self) -> Estimate {
+        self.negated()
     }
 }
 
-impl Summary {
+impl SummaryStatistics {
     /// Summarises `values`, one per seed. Returns `None` if there are none.
-    pub fn of(values: &[f64]) -> Option<Summary> {
+    pub fn of(values: &[f64]) -> Option<SummaryStatistics> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let max = *sorted.last()?;
         let rank = |ppm| *quantile(&sorted, ppm).expect("values is not empty");
         let means =
-            bootstrap(values.len(), |sampler| mean(values.len(), || values[sampler.index()]));
-        let ci = interval_bounds(means);
+            bootstrap(values.len(), |sampler| mean(values.len(), || values[sampler.next_index()]));
+        let ci = confidence_bounds(means);
         let mut next = values.iter().copied();
-        Some(Summary {
+        Some(SummaryStatistics {
             seeds: values.len(),
             mean: mean(values.len(), || next.next().unwrap_or_default()),
             p10: rank(100_000),
@@ -105,9 +111,10 @@ impl Summary {
 }
 
 /// Estimates the mean paired difference, second minus first. Returns `None` if there are no pairs.
-pub fn difference(pairs: &[(f64, f64)]) -> Option<Estimate> {
+pub fn paired_mean_difference(pairs: &[(f64, f64)]) -> Option<Estimate> {
     let differences: Vec<f64> = pairs.iter().map(|(a, b)| b - a).collect();
-    let Summary { mean, ci: [low, high], seeds, .. } = Summary::of(&differences)?;
+    let SummaryStatistics { mean, ci: [low, high], seeds, .. } =
+        SummaryStatistics::of(&differences)?;
     Some(Estimate { value: mean, low, high, seeds })
 }
 
@@ -123,7 +130,7 @@ pub fn percent_reduction(pairs: &[(f64, f64)]) -> Option<Estimate> {
         let mut a = 0.0;
         let mut b = 0.0;
         for _ in 0..n {
-            let pair = pairs[sampler.index()];
+            let pair = pairs[sampler.next_index()];
             (a, b) = (a + pair.0, b + pair.1);
         }
         reduction(a, b)
@@ -132,7 +139,7 @@ pub fn percent_reduction(pairs: &[(f64, f64)]) -> Option<Estimate> {
     if defined.len() + UNDEFINED_RESAMPLES_MAX < RESAMPLES as usize {
         return None;
     }
-    let [low, high] = interval_bounds(defined);
+    let [low, high] = confidence_bounds(defined);
     Some(Estimate { value, low, high, seeds: n })
 }
 
@@ -145,41 +152,49 @@ fn mean(n: usize, mut next: impl FnMut() -> f64) -> f64 {
 }
 
 /// Returns the 2.5th and 97.5th percentiles.
-fn interval_bounds(mut resamples: Vec<f64>) -> [f64; 2] {
+fn confidence_bounds(mut resamples: Vec<f64>) -> [f64; 2] {
     resamples.sort_by(f64::total_cmp);
     [25_000, 975_000].map(|ppm| *quantile(&resamples, ppm).expect("resamples is not empty"))
 }
 
-/// Samples indices below `n` with replacement.
+/// Samples indices below `population_size` with replacement.
 struct IndexSampler {
-    state: u64,
-    n: u64,
+    rng_state: u64,
+    population_size: u64,
 }
 
 impl IndexSampler {
     /// Returns the next index, using SplitMix64.
-    fn index(&mut self) -> usize {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let bits = self.state;
+    fn next_index(&mut self) -> usize {
+        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let bits = self.rng_state;
         let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((u128::from(bits ^ (bits >> 31)) * u128::from(self.n)) >> 64) as usize
+        ((u128::from(bits ^ (bits >> 31)) * u128::from(self.population_size)) >> 64) as usize
     }
 }
 
 /// Computes a statistic for each resample of `n` values.
 fn bootstrap<T>(n: usize, mut statistic: impl FnMut(&mut IndexSampler) -> T) -> Vec<T> {
     let n = n as u64;
-    let state = |number| mix(mix(0x626f_6f74, n), number);
-    (0..RESAMPLES).map(|number| statistic(&mut IndexSampler { state: state(number), n })).collect()
+    let state = |number| hash_pair(hash_pair(0x626f_6f74, n), number);
+    (0..RESAMPLES)
+        .map(|number| statistic(&mut IndexSampler { rng_state: state(number), population_size: n }))
+        .collect()
 }
 
 /// Returns the indices of all resamples of `n` values, so that tests can recompute an interval.
 #[cfg(test)]
-pub fn indices(n: usize) -> Vec<Vec<usize>> {
-    bootstrap(n, |sampler| (0..n).map(|_| sampler.index()).collect())
+pub fn resample_indices(n: usize) -> Vec<Vec<usize>> {
+    bootstrap(n, |sampler| (0..n).map(|_| sampler.next_index()).collect())
 }
 
 // Released names.
+#[doc(hidden)]
+pub use self::INTERVAL_SEEDS_MIN as INTERVAL_SEEDS;
+#[doc(hidden)]
+pub use self::SummaryStatistics as Summary;
+#[doc(hidden)]
+pub use self::paired_mean_difference as difference;
 #[doc(hidden)]
 pub use self::percent_reduction as removed;

@@ -9,61 +9,66 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::mpsc::Sender;
 
-use super::row::Row;
-use super::worker::{NotRun, Request};
+use super::row::StudyRunRow;
+use super::worker::{SeedNotRunResponse, StudyWorkerRequest};
 use crate::error::Error;
-use crate::parallel::locked;
+use crate::parallel::lock_ignoring_poison;
 use crate::worker::{SeedResponse, TaskSource, WorkerMessage, WorkerProcess};
 
 /// A range of seeds to run in one cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Task {
+pub struct StudyTask {
     /// The index of the cell.
-    pub cell: usize,
+    pub cell_index: usize,
     /// The hash of the cell's inputs.
-    pub key: String,
+    pub cell_hash: String,
     /// The seeds.
     pub seeds: Range<u64>,
 }
 
 /// The pending tasks.
-pub struct Queue(pub Mutex<VecDeque<Task>>);
+pub struct StudyTaskQueue(pub Mutex<VecDeque<StudyTask>>);
 
-impl TaskSource for Queue {
-    type Task = Task;
-    type Result = Row;
+impl TaskSource for StudyTaskQueue {
+    type Task = StudyTask;
+    type Result = StudyRunRow;
     const SEEDS_PER_WORKER_MAX: u32 = 2_000;
 
-    fn next(&self, _: &mut Option<WorkerProcess>) -> Option<Task> {
-        locked(&self.0).pop_front()
+    fn next(&self, _: &mut Option<WorkerProcess>) -> Option<StudyTask> {
+        lock_ignoring_poison(&self.0).pop_front()
     }
 
-    fn seeds(&self, task: &Task) -> Range<u64> {
+    fn seeds(&self, task: &StudyTask) -> Range<u64> {
         task.seeds.clone()
     }
 
-    fn request(&self, task: &Task, seeds: &Range<u64>) -> String {
-        Request { cell: task.cell, from: seeds.start, to: seeds.end }.line()
+    fn request_line(&self, task: &StudyTask, seeds: &Range<u64>) -> String {
+        StudyWorkerRequest {
+            cell_index: task.cell_index,
+            start_seed: seeds.start,
+            end_seed: seeds.end,
+        }
+        .to_line()
     }
 
-    fn name(&self, task: &Task, seed: u64) -> String {
-        format!("seed {seed} of cell {}", task.cell)
+    fn seed_label(&self, task: &StudyTask, seed: u64) -> String {
+        format!("seed {seed} of cell {}", task.cell_index)
     }
 
     fn handle_response(
         &self,
-        task: &Task,
-        SeedResponse { seed, response, .. }: SeedResponse<'_>,
-        messages: &Sender<WorkerMessage<Row>>,
+        task: &StudyTask,
+        SeedResponse { seed, line_or_failure, .. }: SeedResponse<'_>,
+        messages: &Sender<WorkerMessage<StudyRunRow>>,
     ) -> Result<(), Error> {
-        let name = self.name(task, seed);
-        let row = match response {
-            Ok(text) => Row::parse(&text)
-                .filter(|row| row.cell == task.key)
+        let name = self.seed_label(task, seed);
+        let row = match line_or_failure {
+            Ok(text) => StudyRunRow::parse(&text)
+                .filter(|row| row.cell == task.cell_hash)
                 .ok_or_else(|| invalid_response_error(&text, &name))?,
             Err((class, why)) => {
-                let _ = messages.send(WorkerMessage::Note(format!("{name}: {why}\n")));
-                Row::worker_died(&task.key, seed, class)
+                let _ = messages.send(WorkerMessage::Diagnostic(format!("{name}: {why}\n")));
+                StudyRunRow::for_dead_worker(&task.cell_hash, seed, class)
             }
         };
         let _ = messages.send(WorkerMessage::Result(row));
@@ -75,8 +80,8 @@ impl TaskSource for Queue {
 /// invalid, or it has changed since the study read it.
 fn invalid_response_error(text: &str, name: &str) -> Error {
     match serde_json::from_str(text) {
-        Ok(NotRun { unrun, .. }) => Error::run_failed(name, unrun),
-        Err(_) => Error::data(
+        Ok(SeedNotRunResponse { unrun, .. }) => Error::run_failed(name, unrun),
+        Err(_) => Error::invalid_data(
             "the study or its scenario changed while the study was running; run it again",
         ),
     }

@@ -5,15 +5,15 @@
 use proptest::prelude::*;
 
 use super::Study;
-use super::advice::{Cell, Table};
-use super::column::{Column, figure, shown_in};
-use super::design::humanise_value;
-use super::statistics::{RESAMPLES, Summary, difference, percent_reduction};
-use seed::check::Unit;
-use seed::doc::{Doc, Problem};
+use super::advice::{StudyCell, StudyTable};
+use super::column::{Column, choose_display_unit, format_significant};
+use super::design::humanise_param_value;
+use super::statistics::{RESAMPLES, SummaryStatistics, paired_mean_difference, percent_reduction};
+use seed::check::MetricUnit;
+use seed::doc::{Problem, TomlDoc};
 use seed::registry::Registry;
 
-const VALID_STUDY: &str = r#"
+const VALID_STUDY_TOML: &str = r#"
 title = "T"
 scenario = "s"
 seeds = "0..6"
@@ -47,10 +47,10 @@ measure = "outage"
 mean = "needless == 0"
 "#;
 
-fn read(text: &str) -> Result<Study, Vec<Problem>> {
+fn parse_study(text: &str) -> Result<Study, Vec<Problem>> {
     let measures = vec![("no_leader_max", ""), ("needless_elections", "")];
     let registry = Registry { measures, ..Registry::default() };
-    Study::read("t", &Doc::parse("t.toml", text, "")?, &registry)
+    Study::read("t", &TomlDoc::parse("t.toml", text, "")?, &registry)
 }
 
 fn to_cells(list: &[&[&str]]) -> Vec<Vec<String>> {
@@ -59,7 +59,7 @@ fn to_cells(list: &[&[&str]]) -> Vec<Vec<String>> {
 
 #[test]
 fn grid_has_all_combinations_and_fixed_parameters_have_one_value() {
-    let study = read(VALID_STUDY).unwrap();
+    let study = parse_study(VALID_STUDY_TOML).unwrap();
     let low = "150ms..300ms";
     let high = "1s..3s";
     let all = to_cells(&[&["1KB", low], &["1KB", high], &["1MB", low], &["1MB", high]]);
@@ -68,7 +68,7 @@ fn grid_has_all_combinations_and_fixed_parameters_have_one_value() {
     assert_eq!(study.cells(&fixed), to_cells(&[&["1KB", "7s"], &["1MB", "7s"]]));
     let both = [(0, "2MB".to_string()), (1, "7s".to_string())];
     assert_eq!(study.cells(&both), to_cells(&[&["2MB", "7s"]]));
-    let sets = study.sets_of(&all[1]);
+    let sets = study.cell_overrides(&all[1]);
     let sets: Vec<(&str, &str)> = sets.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     let expected = [("duration", "5s"), ("a.value", "1KB"), ("b.low", high), ("c", high)];
     assert_eq!(sets, expected);
@@ -81,7 +81,7 @@ fn fixing_a_parameter_of_a_cell_list_leaves_its_first_cell() {
     let text = "title = 'T'\nscenario = 's'\n[[param]]\nname = 'p'\nkeys = ['a']\n[[param]]\n\
                 name = 'q'\nkeys = ['b']\n[[cell]]\np = 1\nq = 2\n[[cell]]\np = 3\nq = 4\n\
                 [measures]\nm = 'no_leader_max'\n";
-    let study = read(text).unwrap();
+    let study = parse_study(text).unwrap();
     assert_eq!(study.cells(&[]), to_cells(&[&["1", "2"], &["3", "4"]]));
     assert_eq!(study.cells(&[(1, "9".to_string())]), to_cells(&[&["1", "9"]]));
 }
@@ -104,7 +104,7 @@ fn errors_have_a_location_and_suggest_the_closest_name() {
         ("title =", "titel =", "2:9", "`title`"),
     ];
     for (old, new, location, expected_text) in cases {
-        let problems = read(&VALID_STUDY.replacen(old, new, 1)).expect_err(new);
+        let problems = parse_study(&VALID_STUDY_TOML.replacen(old, new, 1)).expect_err(new);
         let is_reported = problems
             .iter()
             .any(|p| p.place == format!("t.toml:{location}") && p.text.contains(expected_text));
@@ -112,22 +112,22 @@ fn errors_have_a_location_and_suggest_the_closest_name() {
     }
 }
 
-fn table(study: &Study, outage: [[f64; 6]; 4], needless: [[f64; 6]; 4]) -> Table {
+fn table_from_samples(study: &Study, outage: [[f64; 6]; 4], needless: [[f64; 6]; 4]) -> StudyTable {
     let some = |values: &[f64; 6]| values.iter().map(|v| Some(*v)).collect::<Vec<_>>();
     let cells = study.cells(&[]).into_iter().zip(outage.iter().zip(&needless));
-    let cells = cells.map(|(p, (o, n))| Cell::of(p, vec![some(o), some(n)])).collect();
-    Table { cells, units: vec![Some(Unit::Time), Some(Unit::Count)] }
+    let cells = cells.map(|(p, (o, n))| StudyCell::of(p, vec![some(o), some(n)])).collect();
+    StudyTable { cells, units: vec![Some(MetricUnit::Time), Some(MetricUnit::Count)] }
 }
 
 #[test]
 fn advice_reports_margin_cost_and_gain() {
-    let study = read(VALID_STUDY).unwrap();
+    let study = parse_study(VALID_STUDY_TOML).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
     let long = low.map(|v| v + 160.0);
     let many = [9.0, 10.0, 11.0, 10.0, 9.0, 11.0];
     let one = [1.0, 0.0, 1.0, 0.0, 1.0, 0.0];
     let too_long = low.map(|v| v + 3_000.0);
-    let table = table(&study, [low, long, low, too_long], [many, one, many, one]);
+    let table = table_from_samples(&study, [low, long, low, too_long], [many, one, many, one]);
     let advice = table.advice(&study);
     assert_eq!(advice.len(), 2, "one for each payload");
     assert_eq!(advice[0].cell, Some(1));
@@ -143,18 +143,18 @@ fn advice_reports_margin_cost_and_gain() {
         "{}",
         advice[1].text
     );
-    assert_eq!(table.front(&study), [true, true, true, false]);
-    assert_eq!(table.broken(&study, 3)[0].text, "outage <= 2s");
+    assert_eq!(table.pareto_front(&study), [true, true, true, false]);
+    assert_eq!(table.violated_constraints(&study, 3)[0].text, "outage <= 2s");
 }
 
 /// The cells are payload x wait: (1KB, short), (1KB, long), (1MB, short), (1MB, long).
 #[test]
 fn turns_reports_which_parameters_decide_a_bound() {
-    let study = read(VALID_STUDY).unwrap();
+    let study = parse_study(VALID_STUDY_TOML).unwrap();
     let bound = study.turns.as_ref().unwrap();
     let analyse = |needless: [f64; 4]| {
-        let table = table(&study, [[1.0; 6]; 4], needless.map(|n| [n; 6]));
-        (table.turns(&study, bound), table.ladder(&study, 1))
+        let table = table_from_samples(&study, [[1.0; 6]; 4], needless.map(|n| [n; 6]));
+        (table.describe_where_bound_holds(&study, bound), table.stepwise_param_effects(&study, 1))
     };
     let (text, steps) = analyse([9.0, 0.0, 8.0, 0.0]);
     let decided = "Bound needless == 0: with wait 150-300 ms it is met in 0 of 2 cells; with wait 1-3 s it \
@@ -172,20 +172,22 @@ fn turns_reports_which_parameters_decide_a_bound() {
 #[test]
 fn bound_must_use_the_unit_of_its_column() {
     for (bound, fits) in [("2s", true), ("0", true), ("2000", false), ("2MB", false)] {
-        let study = read(&VALID_STUDY.replace("<= 2s", &format!("<= {bound}"))).unwrap();
-        let mismatch = table(&study, [[1.0; 6]; 4], [[1.0; 6]; 4]).mismatch(&study);
+        let study =
+            parse_study(&VALID_STUDY_TOML.replace("<= 2s", &format!("<= {bound}"))).unwrap();
+        let mismatch =
+            table_from_samples(&study, [[1.0; 6]; 4], [[1.0; 6]; 4]).constraint_unit_error(&study);
         assert_eq!(mismatch.is_none(), fits, "{bound}: {mismatch:?}");
     }
 }
 
 #[test]
 fn advice_reports_insignificant_differences() {
-    let study = read(VALID_STUDY).unwrap();
+    let study = parse_study(VALID_STUDY_TOML).unwrap();
     let low = [100.0, 110.0, 120.0, 130.0, 140.0, 150.0];
     let shifted = [101.0, 108.0, 121.0, 129.0, 142.0, 149.5];
     let none = [0.0; 6];
     let rare = [0.0, 0.0, 0.0, 0.0, 0.0, 1.0];
-    let table = table(&study, [low, shifted, low, low], [rare, none, none, none]);
+    let table = table_from_samples(&study, [low, shifted, low, low], [rare, none, none, none]);
     let advice = table.advice(&study);
     let expected = "There is no significant difference in needless from wait 150-300 ms (";
     assert!(advice[0].text.contains(expected), "{}", advice[0].text);
@@ -195,30 +197,33 @@ fn advice_reports_insignificant_differences() {
         "{}",
         advice[1].text
     );
-    assert!(advice[1].names(2) && advice[1].names(3) && !advice[1].names(0));
+    assert!(advice[1].recommends(2) && advice[1].recommends(3) && !advice[1].recommends(0));
     assert!(advice[0].text.contains("does not change outage significantly"), "{}", advice[0].text);
     assert!(advice[1].text.contains("is also the baseline"), "the earlier cell wins a tie");
-    let unmeasured = Table {
-        cells: vec![Cell::of(to_cells(&[&["1KB", "x"]]).remove(0), vec![vec![], vec![]])],
+    let unmeasured = StudyTable {
+        cells: vec![StudyCell::of(to_cells(&[&["1KB", "x"]]).remove(0), vec![vec![], vec![]])],
         units: vec![None, None],
     };
     let advice = unmeasured.advice(&study);
-    assert_eq!((advice[0].cell, unmeasured.front(&study)), (None, vec![false]));
+    assert_eq!((advice[0].cell, unmeasured.pareto_front(&study)), (None, vec![false]));
     assert_eq!(advice[0].text, "payload 1 KB: no run measured needless.");
-    assert!(unmeasured.broken(&study, 0).is_empty(), "a missing metric violates no constraint");
+    assert!(
+        unmeasured.violated_constraints(&study, 0).is_empty(),
+        "a missing metric violates no constraint"
+    );
 }
 
 #[test]
 fn advice_explains_why_no_cell_is_recommended() {
-    let study = read(VALID_STUDY).unwrap();
-    let single_cell = |outage: Option<f64>, needless: Option<f64>| Table {
-        cells: vec![Cell::of(
+    let study = parse_study(VALID_STUDY_TOML).unwrap();
+    let single_cell = |outage: Option<f64>, needless: Option<f64>| StudyTable {
+        cells: vec![StudyCell::of(
             to_cells(&[&["1KB", "x"]]).remove(0),
             vec![vec![outage], vec![needless]],
         )],
-        units: vec![Some(Unit::Time), Some(Unit::Count)],
+        units: vec![Some(MetricUnit::Time), Some(MetricUnit::Count)],
     };
-    let advice_text = |table: Table| table.advice(&study).remove(0).text;
+    let advice_text = |table: StudyTable| table.advice(&study).remove(0).text;
     assert!(advice_text(single_cell(Some(1.0), None)).ends_with(" no run measured needless."));
     assert!(advice_text(single_cell(None, Some(1.0))).ends_with(" no run measured outage."));
     assert!(
@@ -230,13 +235,14 @@ fn advice_explains_why_no_cell_is_recommended() {
 
 #[test]
 fn advice_warns_when_an_interval_crosses_a_bound() {
-    let study = read(VALID_STUDY).unwrap();
+    let study = parse_study(VALID_STUDY_TOML).unwrap();
     let constant = [100.0; 6];
     let wide = [0.0, 3_600.0, 0.0, 3_600.0, 0.0, 3_600.0];
     let few = [1.0; 6];
     let many = [9.0; 6];
     let advice =
-        table(&study, [constant, wide, constant, constant], [many, few, few, many]).advice(&study);
+        table_from_samples(&study, [constant, wide, constant, constant], [many, few, few, many])
+            .advice(&study);
     let expected =
         "There are too few seeds to confirm outage <= 2s: the mean of outage is 1800 ms [";
     assert!(advice[0].text.contains(expected), "{}", advice[0].text);
@@ -245,14 +251,16 @@ fn advice_warns_when_an_interval_crosses_a_bound() {
 
 #[test]
 fn fewer_than_three_seeds_have_no_interval() {
-    let study = read(VALID_STUDY).unwrap();
+    let study = parse_study(VALID_STUDY_TOML).unwrap();
     let values = [(100.0, 9.0), (160.0, 1.0), (100.0, 9.0), (160.0, 1.0)];
     for seeds in [1, 2] {
         let cells = study.cells(&[]).into_iter().zip(values);
-        let cells =
-            cells.map(|(p, (o, n))| Cell::of(p, vec![vec![Some(o); seeds], vec![Some(n); seeds]]));
-        let table =
-            Table { cells: cells.collect(), units: vec![Some(Unit::Time), Some(Unit::Count)] };
+        let cells = cells
+            .map(|(p, (o, n))| StudyCell::of(p, vec![vec![Some(o); seeds], vec![Some(n); seeds]]));
+        let table = StudyTable {
+            cells: cells.collect(),
+            units: vec![Some(MetricUnit::Time), Some(MetricUnit::Count)],
+        };
         let text = table.advice(&study).remove(0).text;
         assert!(text.contains("changes outage by +60.0 ms and reduces needless by 89%"), "{text}");
         assert!(text.contains("too few seeds") && !text.contains('['), "{text}");
@@ -262,16 +270,19 @@ fn fewer_than_three_seeds_have_no_interval() {
 #[test]
 fn numbers_and_values_are_formatted_readably() {
     assert_eq!(
-        [0.0, -0.0001, 0.0123, 1.0, 9.996, 12.34, 99.96, 1234.5].map(figure),
+        [0.0, -0.0001, 0.0123, 1.0, 9.996, 12.34, 99.96, 1234.5].map(format_significant),
         ["0", "0.000", "0.012", "1.00", "10.0", "12.3", "100", "1234"]
     );
-    assert_eq!(shown_in("bytes/h", 2e6), ("MB/h".to_string(), 1e6));
-    assert_eq!(shown_in("ms/h", 34_000.0), ("s/h".to_string(), 1e3));
+    assert_eq!(choose_display_unit("bytes/h", 2e6), ("MB/h".to_string(), 1e6));
+    assert_eq!(choose_display_unit("ms/h", 34_000.0), ("s/h".to_string(), 1e3));
     assert_eq!(
-        (shown_in("ms/h", 34.0).0, shown_in("ms", 34_000.0).0),
+        (choose_display_unit("ms/h", 34.0).0, choose_display_unit("ms", 34_000.0).0),
         ("ms/h".into(), "ms".into())
     );
-    assert_eq!((shown_in("1/h", 3.0).0, shown_in("count", 3.0).0), ("/h".into(), String::new()));
+    assert_eq!(
+        (choose_display_unit("1/h", 3.0).0, choose_display_unit("count", 3.0).0),
+        ("/h".into(), String::new())
+    );
     for (value, expected) in [
         ("150ms..300ms", "150-300 ms"),
         ("900ms..2s", "900 ms to 2 s"),
@@ -280,19 +291,19 @@ fn numbers_and_values_are_formatted_readably() {
         ("same", "same"),
         ("p0 3ms, p100 4ms", "p0 3ms, p100 4ms"),
     ] {
-        assert_eq!(humanise_value(value), expected);
+        assert_eq!(humanise_param_value(value), expected);
     }
     let column = Column::parse("c", "m / hour").unwrap();
-    assert_eq!(column.number((3, Unit::Count), 10_000_000_000), Some(1_080.0));
+    assert_eq!(column.convert_raw_value((3, MetricUnit::Count), 10_000_000_000), Some(1_080.0));
     assert_eq!(
-        (column.number((3, Unit::Count), 0), column.unit(Unit::Count)),
+        (column.convert_raw_value((3, MetricUnit::Count), 0), column.unit(MetricUnit::Count)),
         (None, "1/h".into())
     );
 }
 
 /// Computes a quantile from its definition: the smallest value such that at least `ppm` parts per
 /// million of the values do not exceed it.
-fn brute_quantile(values: &[f64], ppm: usize) -> f64 {
+fn brute_force_quantile(values: &[f64], ppm: usize) -> f64 {
     let enough = |v: &&f64| {
         let below = values.iter().filter(|w| *w <= *v).count();
         below * 1_000_000 >= ppm * values.len()
@@ -304,12 +315,12 @@ fn brute_quantile(values: &[f64], ppm: usize) -> f64 {
 fn confidence_interval_has_about_95_percent_coverage() {
     // For samples from a known population, about 95% of the intervals should contain the population
     // mean.
-    let draws = seed::draw::Draws::new(1);
+    let draws = seed::draw::RandomStreams::new(1);
     let mut covered = 0;
     for trial in 0..300 {
         let mut rng = draws.stream("coverage", trial, 0);
         let sample: Vec<f64> = (0..40).map(|_| rng.below(1_000) as f64).collect();
-        let [low, high] = Summary::of(&sample).unwrap().ci;
+        let [low, high] = SummaryStatistics::of(&sample).unwrap().ci;
         covered += i32::from(low <= 499.5 && 499.5 <= high);
     }
     // The binomial standard deviation is 3.8, and percentile intervals of 40 values are slightly
@@ -321,17 +332,17 @@ proptest! {
     #[test]
     fn summary_matches_brute_force(values in prop::collection::vec(0u32..50, 1..60)) {
         let values: Vec<f64> = values.into_iter().map(f64::from).collect();
-        let s = Summary::of(&values).unwrap();
+        let s = SummaryStatistics::of(&values).unwrap();
         prop_assert_eq!(s.mean, values.iter().sum::<f64>() / values.len() as f64);
         let shares = [100_000, 500_000, 900_000, 990_000, 999_000];
         for (quantile, ppm) in [s.p10, s.p50, s.p90, s.p99, s.p999].into_iter().zip(shares) {
-            prop_assert_eq!(quantile, brute_quantile(&values, ppm));
+            prop_assert_eq!(quantile, brute_force_quantile(&values, ppm));
         }
         prop_assert_eq!(s.max, values.iter().copied().fold(0.0, f64::max));
         let [low, high] = s.ci;
         prop_assert!(low <= s.mean + 1e-9 && s.mean <= high + 1e-9);
         // Recompute the interval naively from the same resamples.
-        let indices = super::statistics::indices(values.len());
+        let indices = super::statistics::resample_indices(values.len());
         let sum = |r: &Vec<usize>| r.iter().map(|i| values[*i]).sum::<f64>();
         let mut means: Vec<f64> = indices.iter().map(|r| sum(r) / values.len() as f64).collect();
         prop_assert_eq!(means.len() as u64, RESAMPLES);
@@ -344,7 +355,7 @@ proptest! {
     fn pairing_cancels_shared_noise(noise in prop::collection::vec(0u32..1_000, 2..40)) {
         let pairs: Vec<(f64, f64)> =
             noise.iter().map(|n| (f64::from(*n), f64::from(*n) + 7.0)).collect();
-        let gap = difference(&pairs).unwrap();
+        let gap = paired_mean_difference(&pairs).unwrap();
         prop_assert_eq!((gap.value, gap.low, gap.high), (7.0, 7.0, 7.0));
         let half = |n: &u32| (f64::from(*n) + 1.0, (f64::from(*n) + 1.0) / 2.0);
         let halves: Vec<(f64, f64)> = noise.iter().map(half).collect();
@@ -354,10 +365,10 @@ proptest! {
 
     #[test]
     fn corrupt_study_file_does_not_panic(at in any::<prop::sample::Index>(), cut in 0usize..12, put in ".{0,3}") {
-        let mut text: Vec<char> = VALID_STUDY.chars().collect();
+        let mut text: Vec<char> = VALID_STUDY_TOML.chars().collect();
         let at = at.index(text.len());
-        text.splice(at..(at + cut).min(VALID_STUDY.len()), put.chars());
-        if let Err(problems) = read(&text.into_iter().collect::<String>()) {
+        text.splice(at..(at + cut).min(VALID_STUDY_TOML.len()), put.chars());
+        if let Err(problems) = parse_study(&text.into_iter().collect::<String>()) {
             prop_assert!(problems.iter().all(|p| !p.text.is_empty() && !p.place.is_empty()));
         }
     }

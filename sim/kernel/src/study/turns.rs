@@ -9,16 +9,16 @@
 //! Not supported: interactions of more than two parameters. A group that is still mixed only
 //! reports how many of its cells meet the bound.
 
-use super::advice::Table;
+use super::advice::StudyTable;
 use super::definition::{Constraint, Study};
-use super::design::{Design, humanise_value};
+use super::design::{StudyDesign, humanise_param_value};
 
 /// The maximum depth of the decision tree.
-const TREE_DEPTH_MAX: usize = 2;
+const DECISION_TREE_DEPTH_MAX: usize = 2;
 
 /// The effect of changing one parameter while the others stay fixed.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Step {
+pub struct ParamEffect {
     /// The index of the parameter.
     pub param: usize,
     /// The parameter's value before and after the change.
@@ -27,31 +27,37 @@ pub struct Step {
     pub means: [f64; 2],
 }
 
-impl Table {
+impl StudyTable {
     /// Returns a sentence that describes which parameter values meet `bound`. Cells without the
     /// metric are ignored.
-    pub fn turns(&self, study: &Study, bound: &Constraint) -> String {
+    pub fn describe_where_bound_holds(&self, study: &Study, bound: &Constraint) -> String {
         let measured = |i: &usize| self.cells[*i].mean(bound.column).is_some();
         let cells: Vec<usize> = (0..self.cells.len()).filter(measured).collect();
         format!(
             "Bound {}: {}.",
             bound.text,
-            self.describe_cells(study, bound, &cells, TREE_DEPTH_MAX)
+            self.describe_decision_tree(study, bound, &cells, DECISION_TREE_DEPTH_MAX)
         )
     }
 
-    fn holds(&self, bound: &Constraint, cell: usize) -> bool {
+    /// The released name of [`Self::describe_where_bound_holds`].
+    #[doc(hidden)]
+    pub fn turns(&self, study: &Study, bound: &Constraint) -> String {
+        self.describe_where_bound_holds(study, bound)
+    }
+
+    fn cell_meets_bound(&self, bound: &Constraint, cell: usize) -> bool {
         self.cells[cell].mean(bound.column).is_some_and(|mean| bound.holds(mean))
     }
 
-    fn describe_cells(
+    fn describe_decision_tree(
         &self,
         study: &Study,
         bound: &Constraint,
         cells: &[usize],
         depth: usize,
     ) -> String {
-        let met = cells.iter().filter(|i| self.holds(bound, **i)).count();
+        let met = cells.iter().filter(|i| self.cell_meets_bound(bound, **i)).count();
         let total = cells.len();
         match (met, total) {
             (_, 0) => return "no cell has a value for this metric".into(),
@@ -77,7 +83,7 @@ impl Table {
             parts
         };
         let impurity = |part: &[usize]| {
-            let met = part.iter().filter(|i| self.holds(bound, **i)).count();
+            let met = part.iter().filter(|i| self.cell_meets_bound(bound, **i)).count();
             (met * (part.len() - met)) as f64 / part.len() as f64
         };
         let impurity_after_split =
@@ -89,13 +95,13 @@ impl Table {
         };
         let name = study.params[best].name.replace('_', " ");
         let descriptions = |(value, part): (&str, Vec<usize>)| {
-            let rest = self.describe_cells(study, bound, &part, depth - 1);
-            format!("with {name} {} {rest}", humanise_value(value))
+            let rest = self.describe_decision_tree(study, bound, &part, depth - 1);
+            format!("with {name} {} {rest}", humanise_param_value(value))
         };
-        let separator = if depth == TREE_DEPTH_MAX { "; " } else { ", " };
+        let separator = if depth == DECISION_TREE_DEPTH_MAX { "; " } else { ", " };
         let descriptions: Vec<String> = parts(best).into_iter().map(descriptions).collect();
         match depth {
-            TREE_DEPTH_MAX => descriptions.join(separator),
+            DECISION_TREE_DEPTH_MAX => descriptions.join(separator),
             _ => format!("{mixed} ({})", descriptions.join(separator)),
         }
     }
@@ -103,8 +109,8 @@ impl Table {
     /// Returns the effect on `column` of changing each parameter of a grid, one after another, from
     /// its first value to its last. Returns nothing for a list of cells, which may lack the
     /// intermediate combinations.
-    pub fn ladder(&self, study: &Study, column: usize) -> Vec<Step> {
-        if study.design != Design::Grid {
+    pub fn stepwise_param_effects(&self, study: &Study, column: usize) -> Vec<ParamEffect> {
+        if study.design != StudyDesign::Grid {
             return Vec::new();
         }
         let ends = |p: &super::design::Param| [p.values.first().cloned(), p.values.last().cloned()];
@@ -119,9 +125,19 @@ impl Table {
             let before = mean(&current);
             current[param] = last.clone();
             if let (Some(before), Some(after)) = (before, mean(&current)) {
-                steps.push(Step { param, values: [first, last], means: [before, after] });
+                steps.push(ParamEffect { param, values: [first, last], means: [before, after] });
             }
         }
         steps
     }
+
+    /// The released name of [`Self::stepwise_param_effects`].
+    #[doc(hidden)]
+    pub fn ladder(&self, study: &Study, column: usize) -> Vec<ParamEffect> {
+        self.stepwise_param_effects(study, column)
+    }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ParamEffect as Step;

@@ -14,18 +14,20 @@ use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::cells::LoadedStudy;
-use super::row::Row;
+use super::row::StudyRunRow;
 use super::spec::StudySpec;
 use crate::error::Error;
 use crate::session::Session;
-use crate::worker::child::{Ready, requests, respond, unexpected_arguments};
+use crate::worker::child::{
+    ReadyResponse, bad_arguments_error, send_response, spawn_request_reader,
+};
 
 /// The first argument of a study's worker.
-pub const COMMAND: &str = "gauge";
+pub const WORKER_SUBCOMMAND: &str = "gauge";
 
 /// The response for a seed that could not be run.
 #[derive(Serialize, Deserialize)]
-pub struct NotRun {
+pub struct SeedNotRunResponse {
     seed: u64,
     /// Why the seed could not be run.
     pub unrun: String,
@@ -33,54 +35,62 @@ pub struct NotRun {
 
 /// A request to run a range of seeds in one cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Request {
+pub struct StudyWorkerRequest {
     /// The index of the cell.
-    pub cell: usize,
+    pub cell_index: usize,
     /// The first seed.
-    pub from: u64,
+    pub start_seed: u64,
     /// The end of the seed range (exclusive).
-    pub to: u64,
+    pub end_seed: u64,
 }
 
-impl Request {
+impl StudyWorkerRequest {
     /// Encodes the request as a line for the worker's stdin.
-    pub fn line(self) -> String {
-        format!("{} {} {}\n", self.cell, self.from, self.to)
+    pub fn to_line(self) -> String {
+        format!("{} {} {}\n", self.cell_index, self.start_seed, self.end_seed)
     }
 
-    fn parse(line: &str) -> Option<Request> {
+    fn parse(line: &str) -> Option<StudyWorkerRequest> {
         let mut numbers = line.split(' ').map(|n| n.parse::<u64>().ok());
         let mut next = || numbers.next().flatten();
-        let cell = next()? as usize;
-        let from = next()?;
-        let to = next()?;
-        Some(Request { cell, from, to })
+        let cell_index = next()? as usize;
+        let start_seed = next()?;
+        let end_seed = next()?;
+        Some(StudyWorkerRequest { cell_index, start_seed, end_seed })
     }
 }
 
 /// Returns the arguments for a worker that runs cells of `spec` with the given `memory` limit.
-pub fn arguments(spec: &StudySpec, memory: Size) -> Vec<String> {
-    let fixed = [COMMAND.to_string(), spec.study.clone(), memory.0.to_string()];
-    fixed.into_iter().chain(spec.arguments()).collect()
+pub fn worker_args(spec: &StudySpec, memory: Size) -> Vec<String> {
+    let fixed = [WORKER_SUBCOMMAND.to_string(), spec.name_or_path.clone(), memory.0.to_string()];
+    fixed.into_iter().chain(spec.to_worker_args()).collect()
 }
 
 /// Handles requests until stdin is closed.
-pub fn serve(session: &Session, study: &str, arguments: &[String]) -> Result<(), Error> {
-    let spec = StudySpec::from_arguments(study, arguments)
-        .ok_or_else(|| unexpected_arguments(arguments))?;
+pub fn serve_study_requests(
+    session: &Session,
+    study: &str,
+    arguments: &[String],
+) -> Result<(), Error> {
+    let spec = StudySpec::from_worker_args(study, arguments)
+        .ok_or_else(|| bad_arguments_error(arguments))?;
     let loaded = LoadedStudy::new(session, &spec)?;
-    respond(&Ready::new(&loaded.study.name));
+    send_response(&ReadyResponse::new(&loaded.study.name));
     let mut cached_cell: Option<(usize, String, Arc<Scenario>)> = None;
-    for Request { cell, from, to } in requests(Request::parse)? {
-        if cached_cell.as_ref().is_none_or(|(at, ..)| *at != cell) {
-            let scenario = loaded.scenario(session, cell)?;
-            cached_cell = Some((cell, loaded.key(&scenario), scenario));
+    for StudyWorkerRequest { cell_index, start_seed, end_seed } in
+        spawn_request_reader(StudyWorkerRequest::parse)?
+    {
+        if cached_cell.as_ref().is_none_or(|(at, ..)| *at != cell_index) {
+            let scenario = loaded.load_cell_scenario(session, cell_index)?;
+            cached_cell = Some((cell_index, loaded.cell_hash(&scenario), scenario));
         }
         let Some((_, key, scenario)) = &cached_cell else { continue };
-        for seed in from..to {
+        for seed in start_seed..end_seed {
             match seed::run::run(scenario, session.registry, &Options::seed(seed)) {
-                Ok(outcome) => respond(&Row::of(key, &outcome, &loaded.study.columns)),
-                Err(unrun) => respond(&NotRun { seed, unrun }),
+                Ok(outcome) => {
+                    send_response(&StudyRunRow::of(key, &outcome, &loaded.study.columns))
+                }
+                Err(unrun) => send_response(&SeedNotRunResponse { seed, unrun }),
             }
         }
     }
@@ -93,8 +103,8 @@ mod tests {
 
     #[test]
     fn requests_round_trip() {
-        let request = Request { cell: 3, from: 5, to: u64::MAX };
-        assert_eq!(Request::parse(request.line().trim_end()), Some(request));
-        assert_eq!(Request::parse("3 5"), None);
+        let request = StudyWorkerRequest { cell_index: 3, start_seed: 5, end_seed: u64::MAX };
+        assert_eq!(StudyWorkerRequest::parse(request.to_line().trim_end()), Some(request));
+        assert_eq!(StudyWorkerRequest::parse("3 5"), None);
     }
 }

@@ -14,17 +14,17 @@ use std::time::Duration;
 use seed::scenario::Scenario;
 
 use super::config::SweepConfig;
-use super::directory::{parse_result, read_unlocked};
-use super::envelope::Envelope;
+use super::directory::{parse_seed_result, read_sweep_without_lock};
+use super::envelope::SweepEnvelope;
 use super::outcome::SweepResult;
 use super::run::Sweep;
-use super::runner::{Isolation, PeakUsage, Runner, Workers};
+use super::runner::{Isolation, PeakUsage, SeedRunner, WorkerConfig};
 use super::spec::{LoadedSpec, RunSpec};
-use super::tally::Tally;
-use crate::changes::Changes;
+use super::tally::SweepTally;
+use crate::changes::RunOverrides;
 use crate::claims::accept::Spread;
 use crate::error::Error;
-use crate::parallel::{Stop, for_each};
+use crate::parallel::{ShouldStopFn, parallel_for_each};
 use crate::result::SeedResult;
 use crate::session::Session;
 
@@ -36,10 +36,10 @@ const SEED_TIMEOUT: Duration = Duration::from_secs(600);
 pub struct BatchEntry {
     /// The scenario's name or path, as given by the user.
     pub name_or_path: String,
-    /// The loaded scenario, with `sets` applied.
+    /// The loaded scenario, with `overrides` applied.
     pub scenario: Arc<Scenario>,
     /// Scenario keys to override, and their values.
-    pub sets: Vec<(String, String)>,
+    pub overrides: Vec<(String, String)>,
     /// The seeds to run.
     pub seeds: Range<u64>,
 }
@@ -52,21 +52,30 @@ impl BatchEntry {
         sets: Vec<(String, String)>,
         seeds: Range<u64>,
     ) -> Result<BatchEntry, Error> {
-        let scenario = session.scenario(name_or_path, &sets)?;
-        Ok(BatchEntry { name_or_path: name_or_path.to_string(), scenario, sets, seeds })
+        let scenario = session.load_scenario(name_or_path, &sets)?;
+        Ok(BatchEntry { name_or_path: name_or_path.to_string(), scenario, overrides: sets, seeds })
     }
 
     /// Converts this entry's `runs` to a sweep result that does not depend on the build or the
     /// machine.
-    pub fn summary(&self, session: &Session, runs: Runs) -> Result<SweepResult, Error> {
-        Ok(SweepResult::new(session, &self.load(session)?, self.seeds.clone().into(), runs.tally))
+    pub fn to_sweep_result(
+        &self,
+        session: &Session,
+        runs: ScenarioRuns,
+    ) -> Result<SweepResult, Error> {
+        Ok(SweepResult::new(
+            session,
+            &self.load_spec(session)?,
+            self.seeds.clone().into(),
+            runs.tally,
+        ))
     }
 
-    fn load(&self, session: &Session) -> Result<LoadedSpec, Error> {
+    fn load_spec(&self, session: &Session) -> Result<LoadedSpec, Error> {
         LoadedSpec::new(
             session,
             RunSpec {
-                changes: Changes::of_sets(self.sets.clone()),
+                changes: RunOverrides::from_settings(self.overrides.clone()),
                 ..RunSpec::new(&self.name_or_path)
             },
         )
@@ -75,11 +84,11 @@ impl BatchEntry {
 
 /// The results of the seeds of one scenario.
 #[derive(Default)]
-pub struct Runs {
+pub struct ScenarioRuns {
     /// The result of each seed.
     pub results: BTreeMap<u64, SeedResult>,
     /// The totals over all seeds.
-    pub tally: Tally,
+    pub tally: SweepTally,
     /// The peak wall time and memory of the runs.
     pub peak_usage: PeakUsage,
 }
@@ -92,10 +101,10 @@ pub enum MetricValues {
     Partial(usize, usize),
 }
 
-impl Runs {
+impl ScenarioRuns {
     /// Returns only the runs of `seeds`, or `None` if one of them is missing.
-    pub fn subset(&self, seeds: Range<u64>) -> Option<Runs> {
-        let mut subset = Runs::default();
+    pub fn subset(&self, seeds: Range<u64>) -> Option<ScenarioRuns> {
+        let mut subset = ScenarioRuns::default();
         for seed in seeds {
             let result = self.results.get(&seed)?;
             subset.tally.add(result);
@@ -105,7 +114,7 @@ impl Runs {
     }
 
     /// Returns the values of the metric `name` over `seeds`.
-    pub fn metric(&self, name: &str, seeds: &Range<u64>) -> MetricValues {
+    pub fn metric_values(&self, name: &str, seeds: &Range<u64>) -> MetricValues {
         let results: Vec<&SeedResult> =
             self.results.range(seeds.clone()).map(|(_, result)| result).collect();
         let values: Vec<f64> =
@@ -121,7 +130,7 @@ impl Runs {
     }
 
     /// Returns the sorted kinds of work for which any seed charged CPU time.
-    pub fn charged(&self) -> Vec<String> {
+    pub fn charged_work_kinds(&self) -> Vec<String> {
         let details = self.results.values().filter_map(|line| line.details.as_ref());
         let mut kinds: Vec<String> = details.flat_map(|details| details.charged.clone()).collect();
         kinds.sort();
@@ -132,67 +141,73 @@ impl Runs {
 
 /// The progress of a batch. Another thread may read it while the batch runs.
 #[derive(Debug, Default)]
-pub struct Counters {
+pub struct BatchProgress {
     /// The number of seeds that have a result.
-    pub finished: AtomicU64,
+    pub finished_seeds: AtomicU64,
     /// The number of failed seeds in the completed entries.
-    pub failed: AtomicU64,
+    pub failed_seeds: AtomicU64,
 }
 
 /// Runs all entries on `jobs` worker processes. Entries run sequentially, or concurrently if they
 /// have fewer seeds than there are workers. Returns `None` if `stop` ended the batch.
-pub fn run(
+pub fn run_batch(
     session: &Session,
     entries: &[BatchEntry],
     jobs: usize,
-    stop: Stop<'_>,
-    counters: &Counters,
-) -> Result<Option<Vec<Runs>>, Error> {
+    stop: ShouldStopFn<'_>,
+    counters: &BatchProgress,
+) -> Result<Option<Vec<ScenarioRuns>>, Error> {
     let max_seeds = entries.iter().map(|entry| entry.seeds.end - entry.seeds.start).max();
     let jobs_per_entry =
         usize::try_from(max_seeds.unwrap_or_default()).unwrap_or(jobs).clamp(1, jobs.max(1));
-    let workers = Workers {
+    let workers = WorkerConfig {
         jobs: jobs_per_entry,
         isolation: Isolation::Processes,
         seed_timeout: Some(SEED_TIMEOUT),
-        ..Workers::default()
+        ..WorkerConfig::default()
     };
     let failed = AtomicBool::new(false);
     let stop_all = &|| stop() || failed.load(Ordering::SeqCst);
     let run_one = |index: usize| {
-        let runs = run_entry(session, &entries[index], &workers, stop_all, counters);
+        let runs = run_batch_entry(session, &entries[index], &workers, stop_all, counters);
         failed.fetch_or(runs.is_err(), Ordering::SeqCst);
         runs
     };
     let mut all = BTreeMap::new();
-    for_each(entries.len(), (jobs / jobs_per_entry).max(1), stop_all, run_one, |index, runs| {
-        all.insert(index, runs);
-    });
+    parallel_for_each(
+        entries.len(),
+        (jobs / jobs_per_entry).max(1),
+        stop_all,
+        run_one,
+        |index, runs| {
+            all.insert(index, runs);
+        },
+    );
     let all = all.into_values().collect::<Result<_, _>>()?;
     Ok((!stop()).then_some(all))
 }
 
-fn run_entry(
+fn run_batch_entry(
     session: &Session,
     entry: &BatchEntry,
-    workers: &Workers,
-    stop: Stop<'_>,
-    counters: &Counters,
-) -> Result<Runs, Error> {
-    let loaded = entry.load(session)?;
+    workers: &WorkerConfig,
+    stop: ShouldStopFn<'_>,
+    counters: &BatchProgress,
+) -> Result<ScenarioRuns, Error> {
+    let loaded = entry.load_spec(session)?;
     let mut results = stored_results(session, entry)?;
-    counters.finished.fetch_add(results.len() as u64, Ordering::Relaxed);
+    counters.finished_seeds.fetch_add(results.len() as u64, Ordering::Relaxed);
     let done = results.keys().copied().collect();
-    let runner = Runner::new(session, &loaded, entry.seeds.clone().into(), done, None);
+    let runner = SeedRunner::new(session, &loaded, entry.seeds.clone().into(), done, None);
     let peak_usage = runner.run(workers, stop, &mut |result| {
         results.insert(result.seed, result);
-        counters.finished.fetch_add(1, Ordering::Relaxed);
+        counters.finished_seeds.fetch_add(1, Ordering::Relaxed);
         Ok(())
     })?;
-    let mut tally = Tally::default();
+    let mut tally = SweepTally::default();
     results.values().for_each(|result| tally.add(result));
-    counters.failed.fetch_add(tally.failed, Ordering::Relaxed);
-    Ok(Runs { results, tally, peak_usage })
+    counters.failed_seeds.fetch_add(tally.failed_count, Ordering::Relaxed);
+    Ok(ScenarioRuns { results, tally, peak_usage })
 }
 
 /// Returns the results for an entry that this build has stored in the scenario's default sweep.
@@ -200,7 +215,7 @@ fn stored_results(
     session: &Session,
     entry: &BatchEntry,
 ) -> Result<BTreeMap<u64, SeedResult>, Error> {
-    if !entry.sets.is_empty() {
+    if !entry.overrides.is_empty() {
         return Ok(BTreeMap::new());
     }
     let sweep = Sweep::new(session, SweepConfig::new(&entry.name_or_path))?;
@@ -208,10 +223,10 @@ fn stored_results(
     if !directory.is_dir() {
         return Ok(BTreeMap::new());
     }
-    let (envelope, lines, _) = read_unlocked(&directory)?;
-    if !envelope.same_inputs(&Envelope::new(sweep.loaded(), sweep.seeds())?) {
+    let (envelope, lines, _) = read_sweep_without_lock(&directory)?;
+    if !envelope.same_inputs(&SweepEnvelope::new(sweep.loaded_spec(), sweep.seeds())?) {
         return Ok(BTreeMap::new());
     }
     let wanted = lines.range(entry.seeds.clone());
-    wanted.map(|(seed, line)| Ok((*seed, parse_result(*seed, line)?))).collect()
+    wanted.map(|(seed, line)| Ok((*seed, parse_seed_result(*seed, line)?))).collect()
 }

@@ -4,57 +4,57 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::kind::Kind;
-use super::runner::{Isolation, Workers};
+use super::kind::FailureKindKey;
+use super::runner::{Isolation, WorkerConfig};
 use super::spec::RunSpec;
-use super::tally::{Tally, Tolerance};
+use super::tally::{InconclusiveTolerance, SweepTally};
 use crate::error::Error;
-use crate::origin::{self, Origin};
-use crate::seeds::{self, Seeds, Shard};
+use crate::origin::{self, RunOrigin};
+use crate::seeds::{self, SeedSet, Shard};
 use crate::session::Session;
 
 /// The options of a sweep of one scenario. Start from [`SweepConfig::new`] and change the fields.
 ///
 /// Options that change a seed's result belong in [`RunSpec`], which is stored and sent to workers.
-/// Options for evaluating results belong in [`Policy`], and resource limits in [`Workers`]. All
+/// Options for evaluating results belong in [`FailurePolicy`], and resource limits in [`WorkerConfig`]. All
 /// others belong here.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SweepConfig {
     /// The scenario and options that every seed runs with.
-    pub spec: RunSpec,
+    pub run_spec: RunSpec,
     /// The seeds. The default is 0 up to the scenario's `ci.seeds`.
     pub seeds: Option<Range<u64>>,
     /// A list of seeds from a file, used instead of `seeds`.
-    pub list: Option<SeedList>,
+    pub seed_list: Option<SeedList>,
     /// The subset of the seeds that this machine runs.
     pub shard: Shard,
     /// Whether to stop starting seeds after the scenario's `ci.seconds`. The sweep then fails if
     /// fewer than `ci.seeds` have finished.
     pub time_limited: bool,
     /// How seeds are run.
-    pub workers: Workers,
+    pub workers: WorkerConfig,
     /// Where results are stored.
-    pub directory: Directory,
+    pub directory: ResultsDirectory,
     /// How to treat results that the directory already contains.
-    pub resume: Resume,
+    pub resume: ResumeMode,
     /// Whether to update the `[envelope]` of saved plans that still fail in the same way.
     pub renew_plans: bool,
     /// Which seeds fail the sweep.
-    pub policy: Policy,
+    pub failure_policy: FailurePolicy,
 }
 
 impl SweepConfig {
     /// Returns the default options for a scenario, given by name or by a path that ends in `.toml`.
     pub fn new(scenario: &str) -> SweepConfig {
-        SweepConfig { spec: RunSpec::new(scenario), ..SweepConfig::default() }
+        SweepConfig { run_spec: RunSpec::new(scenario), ..SweepConfig::default() }
     }
 
     /// Rejects options that the command line could not express.
     pub(super) fn validate(&self) -> Result<(), Error> {
-        seeds::shard(&self.shard.to_string()).map_err(Error::usage)?;
+        seeds::parse_shard(&self.shard.to_string()).map_err(Error::usage)?;
         if let Some(range) = &self.seeds {
-            seeds::seeds(&format!("{range:?}")).map_err(Error::usage)?;
+            seeds::parse_seed_range(&format!("{range:?}")).map_err(Error::usage)?;
         }
         if self.workers.seed_timeout.is_some() && self.workers.isolation == Isolation::Threads {
             return Err(Error::usage(
@@ -68,7 +68,7 @@ impl SweepConfig {
 /// Where a sweep stores its results.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub enum Directory {
+pub enum ResultsDirectory {
     /// Under [`Session::state`], in a directory named after the scenario, seeds and options.
     #[default]
     Default,
@@ -76,13 +76,13 @@ pub enum Directory {
     /// reused, so a node must not depend on anything else, such as a static that the caller sets.
     At(PathBuf),
     /// In a subdirectory of the given directory, named after the scenario.
-    Below(PathBuf),
+    SubdirectoryOf(PathBuf),
 }
 
 /// How a sweep treats results that its directory already contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Resume {
+pub enum ResumeMode {
     /// Resumes, but starts over if the default directory holds a complete sweep or results from a
     /// different build.
     #[default]
@@ -97,22 +97,22 @@ pub enum Resume {
 /// Which seeds fail a sweep.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Policy {
+pub struct FailurePolicy {
     /// How many seeds may end without a verdict.
-    pub tolerance: Tolerance,
+    pub no_verdict_tolerance: InconclusiveTolerance,
     /// The known kinds of failure.
-    pub known: BTreeSet<Kind>,
-    /// Whether only failures that are not in `known` fail the sweep.
-    pub new_only: bool,
+    pub known_failures: BTreeSet<FailureKindKey>,
+    /// Whether only failures that are not in `known_failures` fail the sweep.
+    pub new_failures_only: bool,
 }
 
-impl Policy {
+impl FailurePolicy {
     /// Returns an empty tally for one of `shards` shards.
-    pub(super) fn tally(&self, shards: u64, is_fix: bool) -> Tally {
-        let mut tally = Tally::of(shards, self.tolerance);
-        tally.known = self.known.clone();
-        tally.new_only = self.new_only;
-        tally.is_fix = is_fix;
+    pub(super) fn empty_tally(&self, shards: u64, is_fix: bool) -> SweepTally {
+        let mut tally = SweepTally::new(shards, self.no_verdict_tolerance);
+        tally.known_failure_kinds = self.known_failures.clone();
+        tally.fail_on_new_only = self.new_failures_only;
+        tally.is_fix_scenario = is_fix;
         tally
     }
 }
@@ -122,37 +122,43 @@ impl Policy {
 pub struct SeedList {
     path: PathBuf,
     text: String,
-    origins: BTreeMap<String, Origin>,
+    origins: BTreeMap<String, RunOrigin>,
 }
 
 impl SeedList {
     /// Reads the list, and the file next to it that records which build each scenario failed with.
     pub fn read(path: &Path) -> Result<SeedList, Error> {
         let text = host::text::read(path)?;
-        Ok(SeedList { path: path.into(), text, origins: origin::read_sidecar(path)? })
+        Ok(SeedList { path: path.into(), text, origins: origin::read_origin_sidecar(path)? })
     }
 
     /// Rejects a list that names only nonexistent scenarios. Warns about lines that will be skipped
     /// because their scenario is not in `swept`.
-    pub fn check_names(&self, session: &Session, swept: &[String]) -> Result<(), Error> {
-        let checked = seeds::check_names(&self.text, swept, &session.library.scenario_names());
-        if let Some(why) = checked.map_err(|why| self.invalid(&why))? {
-            session.note(&format!("warning: skipping {}:{why}\n", self.path.display()));
+    pub fn check_scenario_names(&self, session: &Session, swept: &[String]) -> Result<(), Error> {
+        let checked =
+            seeds::check_scenario_names(&self.text, swept, &session.library.scenario_names());
+        if let Some(why) = checked.map_err(|why| self.invalid_list_error(&why))? {
+            session.emit_diagnostic(&format!("warning: skipping {}:{why}\n", self.path.display()));
         }
         Ok(())
     }
 
-    pub(super) fn seeds(&self, scenario: &str, shard: Shard) -> Result<Seeds, Error> {
-        Seeds::listed(&self.text, scenario, shard).map_err(|why| self.invalid(&why))
+    pub(super) fn seeds_for_scenario(
+        &self,
+        scenario: &str,
+        shard: Shard,
+    ) -> Result<SeedSet, Error> {
+        SeedSet::parse_list(&self.text, scenario, shard)
+            .map_err(|why| self.invalid_list_error(&why))
     }
 
     /// Returns the build and scenario version with which the seeds failed. If the list has none for
     /// `scenario`, returns that of another scenario in the list.
-    pub(super) fn origin(&self, scenario: &str) -> Option<Origin> {
+    pub(super) fn origin_for_scenario(&self, scenario: &str) -> Option<RunOrigin> {
         self.origins.get(scenario).or(self.origins.values().next()).cloned()
     }
 
-    fn invalid(&self, why: &str) -> Error {
-        Error::data(format!("{}:{why}", self.path.display()))
+    fn invalid_list_error(&self, why: &str) -> Error {
+        Error::invalid_data(format!("{}:{why}", self.path.display()))
     }
 }

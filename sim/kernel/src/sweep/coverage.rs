@@ -11,20 +11,20 @@
 use std::collections::BTreeMap;
 
 use seed::Time;
-use seed::outcome::{Line, Outcome};
-use seed::plan::Fired;
+use seed::outcome::{Outcome, RunTraceLine};
+use seed::plan::FiredFault;
 
 use crate::result::SeedResult;
 
 /// An event is part of a node's state if it occurred at most this long before the fault.
-const RECENT_EVENT_NS: Time = 10_000_000;
+const RECENT_EVENT_WINDOW_NS: Time = 10_000_000;
 
 /// A node's state, and the kind of fault that hit it.
-pub type Pair = (String, String);
+pub type StateFaultPair = (String, String);
 
 /// Returns the pairs that a run reached, each with the time of its first occurrence. The run needs
 /// a short trace.
-pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
+pub fn state_fault_pairs(outcome: &Outcome) -> BTreeMap<StateFaultPair, Time> {
     let mut pairs = BTreeMap::new();
     for fault in &outcome.fired {
         let before = &outcome.trace[..outcome.trace.partition_point(|line| line.at <= fault.at)];
@@ -33,7 +33,7 @@ pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
             .rposition(|l| l.at < fault.at || is_from_node(l))
             .map_or(0, |i| i + 1)];
         for host in &fault.hosts {
-            for state in states(before, &outcome.fired, (fault, host)) {
+            for state in host_states_at_fault(before, &outcome.fired, (fault, host)) {
                 pairs.entry((state, fault.kind.clone())).or_insert(fault.at);
             }
         }
@@ -42,12 +42,16 @@ pub fn pairs(outcome: &Outcome) -> BTreeMap<Pair, Time> {
 }
 
 /// Returns whether a node emitted this trace line, as opposed to the simulator.
-fn is_from_node(line: &Line) -> bool {
+fn is_from_node(line: &RunTraceLine) -> bool {
     !matches!(line.source, "fault" | "host" | "phase")
 }
 
 /// Returns the states that `host` was in when `fault` hit it.
-fn states(before: &[Line], all_faults: &[Fired], (fault, host): (&Fired, &String)) -> Vec<String> {
+fn host_states_at_fault(
+    before: &[RunTraceLine],
+    all_faults: &[FiredFault],
+    (fault, host): (&FiredFault, &String),
+) -> Vec<String> {
     let number = host.strip_prefix('n').and_then(|n| n.parse::<usize>().ok()?.checked_sub(1));
     let role = match number.and_then(|n| before.last()?.marks.get(n)) {
         Some('L' | '*') => "leader",
@@ -56,9 +60,10 @@ fn states(before: &[Line], all_faults: &[Fired], (fault, host): (&Fired, &String
         Some('~') => "standing still",
         _ => "follower",
     };
-    let recent = before.iter().rev().take_while(|line| line.at + RECENT_EVENT_NS >= fault.at);
+    let recent =
+        before.iter().rev().take_while(|line| line.at + RECENT_EVENT_WINDOW_NS >= fault.at);
     let last_event = { recent }.find(|line| line.host == *host && line.source != "fault");
-    let is_active_on_host = |other: &&Fired| {
+    let is_active_on_host = |other: &&FiredFault| {
         let is_ongoing = other.lasts == 0 || fault.at < other.at + other.lasts;
         other.at < fault.at && is_ongoing && other.hosts.contains(host)
     };
@@ -73,32 +78,32 @@ fn states(before: &[Line], all_faults: &[Fired], (fault, host): (&Fired, &String
 /// The state and fault pairs reached over many seeds.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Coverage {
+pub struct FaultCoverage {
     /// The number of seeds that reported coverage.
-    pub seeds: u64,
+    pub seed_count: u64,
     /// For each pair, the number of seeds that reached it and the first such seed.
-    pub pairs: BTreeMap<Pair, (u64, u64)>,
+    pub hits_by_pair: BTreeMap<StateFaultPair, (u64, u64)>,
     /// The number of distinct pairs after 10, 100, 1,000 seeds, and so on.
-    pub growth: Vec<(u64, usize)>,
+    pub growth_curve: Vec<(u64, usize)>,
 }
 
-impl Coverage {
+impl FaultCoverage {
     /// Adds the pairs of a seed, if it reported any coverage.
     pub(super) fn add(&mut self, run: &SeedResult) {
         let Some(pairs) = &run.coverage else { return };
         for pair in pairs {
-            self.pairs.entry(pair.clone()).or_insert((0, run.seed)).0 += 1;
+            self.hits_by_pair.entry(pair.clone()).or_insert((0, run.seed)).0 += 1;
         }
-        self.seeds += 1;
-        if self.seeds == 10 * self.growth.last().map_or(1, |(seeds, _)| *seeds) {
-            self.growth.push((self.seeds, self.pairs.len()));
+        self.seed_count += 1;
+        if self.seed_count == 10 * self.growth_curve.last().map_or(1, |(seeds, _)| *seeds) {
+            self.growth_curve.push((self.seed_count, self.hits_by_pair.len()));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use host::Weight;
+    use host::EventWeight;
 
     use super::*;
 
@@ -108,24 +113,29 @@ mod tests {
             let host = host.to_string();
             let text = String::new();
             let marks = vec!['.', 'L'];
-            Line { at, host, source: "raft", word, text, weight: Weight::Story, marks }
+            RunTraceLine { at, host, source: "raft", word, text, weight: EventWeight::Story, marks }
         };
-        let fault = |kind: &str, at, lasts| Fired {
+        let fault = |kind: &str, at, lasts| FiredFault {
             kind: kind.to_string(),
             hosts: vec!["n2".to_string()],
             at,
             lasts,
-            ..Fired::default()
+            ..FiredFault::default()
         };
-        let trace = [line(1, "n2", "leader"), line(2 * RECENT_EVENT_NS, "n1", "follower")];
-        let all =
-            [fault("pause", 0, 1), fault("thread_stall", 0, 0), fault("crash", RECENT_EVENT_NS, 0)];
-        let states_of = |before, fault: &Fired| states(before, &all, (fault, &fault.hosts[0]));
+        let trace = [line(1, "n2", "leader"), line(2 * RECENT_EVENT_WINDOW_NS, "n1", "follower")];
+        let all = [
+            fault("pause", 0, 1),
+            fault("thread_stall", 0, 0),
+            fault("crash", RECENT_EVENT_WINDOW_NS, 0),
+        ];
+        let states_of = |before, fault: &FiredFault| {
+            host_states_at_fault(before, &all, (fault, &fault.hosts[0]))
+        };
         assert_eq!(
             states_of(&trace[..1], &all[2]),
             ["leader", "leader, after leader", "leader, under thread_stall"]
         );
-        let later = states_of(&trace, &fault("crash", 2 * RECENT_EVENT_NS, 0));
+        let later = states_of(&trace, &fault("crash", 2 * RECENT_EVENT_WINDOW_NS, 0));
         assert_eq!(later, ["leader", "leader, under thread_stall", "leader, under crash"]);
     }
 }

@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 
 use super::spec::LoadedSpec;
 use crate::error::Error;
-use crate::external_programs::fingerprint;
+use crate::external_programs::external_programs_hash;
 use crate::hash::{build_hash, scenario_digest, short_hash};
-use crate::origin::{Origin, build_id};
-use crate::seeds::Seeds;
+use crate::origin::{RunOrigin, build_id};
+use crate::seeds::SeedSet;
 
 /// The format that is written, and the latest that is read.
-pub const SCHEMA: u64 = 2;
+pub const SCHEMA_VERSION: u64 = 2;
 
 /// The contents of `envelope.json`. Optional fields are missing in the files of earlier versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Envelope {
+pub struct SweepEnvelope {
     pub schema: u64,
     /// The version of Wavetank.
     pub tool: String,
@@ -38,13 +38,13 @@ pub struct Envelope {
     /// A hash of the seeds, if they came from a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listed: Option<String>,
-    pub sweep: Invocation,
+    pub sweep: SweepInvocation,
 }
 
 /// The command line of a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Invocation {
+pub struct SweepInvocation {
     /// The scenario's name or path.
     pub asked: String,
     pub arguments: Vec<String>,
@@ -54,35 +54,36 @@ pub struct Invocation {
     pub shard: String,
 }
 
-impl Envelope {
+impl SweepEnvelope {
     /// Returns the envelope for a sweep of `seeds` by this executable.
-    pub fn new(loaded: &LoadedSpec, seeds: &Seeds) -> Result<Envelope, Error> {
-        fn table_of(key: &str) -> &str {
+    pub fn new(loaded: &LoadedSpec, seeds: &SeedSet) -> Result<SweepEnvelope, Error> {
+        fn top_level_table(key: &str) -> &str {
             key.split('.').next().unwrap_or_default()
         }
         let scenario = &loaded.scenario;
-        let tables: BTreeSet<&str> = scenario.effective.iter().map(|e| table_of(&e.key)).collect();
+        let tables: BTreeSet<&str> =
+            scenario.effective.iter().map(|e| top_level_table(&e.key)).collect();
         let hash = |table: &str| {
-            let digest = scenario_digest(scenario, |key| table_of(key) == table);
+            let digest = scenario_digest(scenario, |key| top_level_table(key) == table);
             (table.to_string(), digest.hex()[..8].to_string())
         };
         let mut program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
-        program.extend(fingerprint(scenario));
-        Ok(Envelope {
-            schema: SCHEMA,
+        program.extend(external_programs_hash(scenario));
+        Ok(SweepEnvelope {
+            schema: SCHEMA_VERSION,
             tool: env!("CARGO_PKG_VERSION").to_string(),
             program,
             scenario: scenario.name.clone(),
-            scenario_hash: Some(Origin::current(scenario).scenario),
+            scenario_hash: Some(RunOrigin::current(scenario).scenario),
             tables: Some(tables.into_iter().map(hash).collect()),
             contents: loaded.inputs_hash(),
             listed: seeds
-                .listed
+                .explicit_seeds
                 .as_ref()
                 .map(|listed| short_hash(format!("{listed:?}").as_bytes())),
-            sweep: Invocation {
+            sweep: SweepInvocation {
                 asked: loaded.spec.scenario.clone(),
-                arguments: loaded.spec.arguments(),
+                arguments: loaded.spec.to_arguments(),
                 seeds: format!("{:?}", seeds.range),
                 shard: seeds.shard.to_string(),
             },
@@ -90,25 +91,25 @@ impl Envelope {
     }
 
     /// Returns whether both envelopes have the same executable and the same programs under test.
-    pub fn same_build(&self, other: &Envelope) -> bool {
+    pub fn same_build(&self, other: &SweepEnvelope) -> bool {
         self.tool == other.tool && self.program == other.program
     }
 
     /// Returns whether both envelopes have the same scenario name and arguments.
-    pub fn same_request(&self, other: &Envelope) -> bool {
+    pub fn same_scenario_and_args(&self, other: &SweepEnvelope) -> bool {
         self.scenario == other.scenario && self.sweep.arguments == other.sweep.arguments
     }
 
     /// Returns whether the results of both envelopes may be mixed, which requires that only the
     /// command line differs.
-    pub fn same_inputs(&self, other: &Envelope) -> bool {
-        Envelope { sweep: other.sweep.clone(), ..self.clone() } == *other
+    pub fn same_inputs(&self, other: &SweepEnvelope) -> bool {
+        SweepEnvelope { sweep: other.sweep.clone(), ..self.clone() } == *other
     }
 
     /// The version, build and scenario hash that produced the results.
-    pub fn origin(&self) -> Origin {
+    pub fn origin(&self) -> RunOrigin {
         let or_unknown = |part: &str| if part.is_empty() { "unknown" } else { part }.to_string();
-        Origin {
+        RunOrigin {
             version: or_unknown(&self.tool),
             build: build_id(&or_unknown(&self.program)),
             scenario: or_unknown(self.scenario_hash.as_deref().unwrap_or_default()),

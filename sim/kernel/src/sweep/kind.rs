@@ -17,11 +17,11 @@ use crate::error::Error;
 /// The number of words of a violation's text that identify its kind.
 const SIGNATURE_WORDS: usize = 16;
 /// The supported version of the file format.
-const FORMAT: u64 = 1;
+const KNOWN_FAILURES_VERSION: u64 = 1;
 
 /// The identity of a failure, used to group duplicates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Kind {
+pub struct FailureKindKey {
     /// The scenario's name.
     pub scenario: String,
     /// The class, or the verdict where there is none.
@@ -33,7 +33,7 @@ pub struct Kind {
 }
 
 /// Normalises a violation's text into the `place` of its kind.
-pub(super) fn signature(text: &str) -> String {
+pub(super) fn violation_signature(text: &str) -> String {
     let has_digit = |part: &str| part.contains(|c: char| c.is_ascii_digit());
     // Reduce a source location such as `src/log.rs:12:5` to its file.
     let normalise_word = |word| match str::split_once(word, ".rs:") {
@@ -50,7 +50,7 @@ pub(super) fn signature(text: &str) -> String {
 }
 
 /// Reads a file of known kinds. A missing file counts as empty.
-pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
+pub fn read_known_failures(path: &Path) -> Result<BTreeSet<FailureKindKey>, Error> {
     if !path.exists() {
         return Ok(BTreeSet::new());
     }
@@ -58,24 +58,25 @@ pub fn read(path: &Path) -> Result<BTreeSet<Kind>, Error> {
         let value: serde_json::Value =
             serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
         match value["format"].as_u64() {
-            None | Some(FORMAT) => {
+            None | Some(KNOWN_FAILURES_VERSION) => {
                 serde_json::from_value(value).map_err(|e| format!("not a valid known failure: {e}"))
             }
             Some(other) => Err(format!(
-                "unsupported format {other}; this version reads format {FORMAT}, so use a \
+                "unsupported format {other}; this version reads format {KNOWN_FAILURES_VERSION}, so use a \
                  newer version"
             )),
         }
     };
     let text = host::text::read(path)?;
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-    let line_error = |number: u64, why| Error::data(format!("{}:{number}: {why}", path.display()));
+    let line_error =
+        |number: u64, why| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
     lines.map(|(number, line)| parse_line(line).map_err(|why| line_error(number, why))).collect()
 }
 
 /// Serialises kinds in the format that [`read`] parses.
-pub fn text<'a>(kinds: impl IntoIterator<Item = &'a Kind>) -> String {
-    kinds.into_iter().map(crate::json::line).collect()
+pub fn format_known_failures<'a>(kinds: impl IntoIterator<Item = &'a FailureKindKey>) -> String {
+    kinds.into_iter().map(crate::json::to_json_line).collect()
 }
 
 #[cfg(test)]
@@ -84,21 +85,25 @@ mod tests {
 
     #[test]
     fn signature_ignores_numbers_but_not_words() {
-        let voted = signature("n5 voted for n4 and, after its power loss, for n5 (term 2)");
+        let voted =
+            violation_signature("n5 voted for n4 and, after its power loss, for n5 (term 2)");
         assert_eq!(voted, "# voted for # and, after its power loss, for # (term #");
         assert_eq!(
             voted,
-            signature("n1 voted for n12 and, after its power loss, for n3 (term 40)")
+            violation_signature("n1 voted for n12 and, after its power loss, for n3 (term 40)")
         );
-        assert_ne!(voted, signature("n1 voted for n2 and then for n3 (term 4)"));
-        assert_eq!(signature("n1, n2, n3 lag; n4 is down"), signature("n2 lag"));
+        assert_ne!(voted, violation_signature("n1 voted for n2 and then for n3 (term 4)"));
         assert_eq!(
-            signature("n1: panic at src/log.rs:12:5"),
-            signature("n2: panic at src/log.rs:99:1")
+            violation_signature("n1, n2, n3 lag; n4 is down"),
+            violation_signature("n2 lag")
+        );
+        assert_eq!(
+            violation_signature("n1: panic at src/log.rs:12:5"),
+            violation_signature("n2: panic at src/log.rs:99:1")
         );
         assert_ne!(
-            signature("n1: panic at src/log.rs:12:5"),
-            signature("n1: panic at src/wal.rs:12:5")
+            violation_signature("n1: panic at src/log.rs:12:5"),
+            violation_signature("n1: panic at src/wal.rs:12:5")
         );
     }
 }

@@ -15,88 +15,91 @@ use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use host::text::quoted;
+use host::text::shell_quote;
 use seed::outcome::exit;
 
-use super::config::Policy;
-use super::directory::{self, parse_result, read_unlocked};
-use super::envelope::Envelope;
-use super::other_build::OtherBuild;
-use super::outcome::{Gap, SweepResult};
+use super::config::FailurePolicy;
+use super::directory::{self, parse_seed_result, read_sweep_without_lock};
+use super::envelope::SweepEnvelope;
+use super::other_build::BuildMismatch;
+use super::outcome::{MergeGap, SweepResult};
 use super::rerun;
 use super::spec::{LoadedSpec, RunSpec};
-use super::state::Event;
+use super::state::SweepEvent;
 use crate::error::Error;
-use crate::result_store::{Lines, OnMismatch};
-use crate::seeds::{Seeds, Shard, seeds, shard};
+use crate::result_store::{LinesBySeed, OnEnvelopeMismatch};
+use crate::seeds::{SeedSet, Shard, parse_seed_range, parse_shard};
 use crate::session::Session;
 use crate::{json, saved_plans};
 
 /// The maximum number of missing seeds that are listed.
-const LISTED_SEEDS_MAX: usize = 10;
+const MISSING_SEEDS_LISTED_MAX: usize = 10;
 
 /// The combined contents of the input directories.
-struct Union {
-    envelope: Envelope,
-    seeds: Seeds,
-    lines: Lines,
+struct MergedSweeps {
+    envelope: SweepEnvelope,
+    seeds: SeedSet,
+    result_lines: LinesBySeed,
     /// The directories that contain a sweep, each with its requested seeds.
-    parts: Vec<(PathBuf, Seeds)>,
+    sweep_dirs: Vec<(PathBuf, SeedSet)>,
     /// The directories that contain no sweep.
-    empty: Vec<PathBuf>,
+    dirs_without_sweep: Vec<PathBuf>,
 }
 
 /// Merges the sweeps in `dirs` into `out` and summarises them. `observer` receives every seed, in
 /// order.
-pub fn merge(
+pub fn merge_sweeps(
     session: &Session,
     dirs: &[PathBuf],
     out: &Path,
-    policy: &Policy,
-    observer: &mut dyn FnMut(Event<'_>),
+    policy: &FailurePolicy,
+    observer: &mut dyn FnMut(SweepEvent<'_>),
 ) -> Result<SweepResult, Error> {
     let started = Instant::now();
-    reject_overlap(dirs, out)?;
-    let union = union(session, dirs)?;
-    let spec = stored_spec(&union.envelope)?;
+    check_output_not_input(dirs, out)?;
+    let union = read_and_combine_sweeps(session, dirs)?;
+    let run_spec = run_spec_from_envelope(&union.envelope)?;
     // The stored arguments already include whatever the sweep took from its plan.
-    let mut as_stored = spec.clone();
-    as_stored.changes.faults_only = true;
+    let mut as_stored = run_spec.clone();
+    as_stored.changes.plan_faults_only = true;
     let loaded = LoadedSpec::new(session, as_stored)?;
     let scenario = &loaded.scenario;
-    let local_envelope = Envelope::new(&loaded, &union.seeds)?;
-    let other_build = check_build(session, &union.envelope, &local_envelope, &dirs[0])?;
-    let mut results_file = directory::open(out, &union.envelope, OnMismatch::Refuse)?.results_file;
-    results_file.replace(&union.lines)?;
-    let mut tally = policy.tally(1, session.is_fix(&spec.scenario, scenario));
-    for (seed, line) in &union.lines {
-        let result = parse_result(*seed, line)?;
+    let local_envelope = SweepEnvelope::new(&loaded, &union.seeds)?;
+    let build_mismatch =
+        check_build_and_scenario(session, &union.envelope, &local_envelope, &dirs[0])?;
+    let mut results_file =
+        directory::open_sweep_directory(out, &union.envelope, OnEnvelopeMismatch::Refuse)?
+            .results_file;
+    results_file.replace_lines(&union.result_lines)?;
+    let mut tally = policy.empty_tally(1, session.is_fix_scenario(&run_spec.scenario, scenario));
+    for (seed, line) in &union.result_lines {
+        let result = parse_seed_result(*seed, line)?;
         tally.add(&result);
-        observer(Event::Seed { result: &result, json: line });
+        observer(SweepEvent::Seed { result: &result, json: line });
     }
-    let mut gaps = Vec::from_iter(missing_seeds(&union));
-    gaps.extend(incomplete_shards(&union, &spec, session.registry.program()));
-    gaps.extend(union.empty.iter().cloned().map(Gap::Directory));
+    let mut merge_gaps = Vec::from_iter(missing_seeds(&union));
+    merge_gaps.extend(incomplete_shards(&union, &run_spec, session.registry.program()));
+    merge_gaps.extend(union.dirs_without_sweep.iter().cloned().map(MergeGap::DirWithoutSweep));
     // Replaying saved plans with this build proves nothing about the results of a different build.
-    let replayed_plans = match other_build {
+    let replayed_plans = match build_mismatch {
         Some(_) => Vec::new(),
-        None => saved_plans::replay(session, &spec.scenario, scenario, false)?,
+        None => saved_plans::replay_saved_plans(session, &run_spec.scenario, scenario, false)?,
     };
     Ok(SweepResult {
-        spec,
+        run_spec,
         replayed_plans,
-        gaps,
+        merge_gaps,
         origin: Some(union.envelope.origin()),
-        other_build,
-        aborted: (!union.empty.is_empty()).then_some(exit::DATA),
+        build_mismatch,
+        abort_exit_code: (!union.dirs_without_sweep.is_empty()).then_some(exit::DATA),
         elapsed: started.elapsed(),
-        results: results_file.path.clone(),
+        results_path: results_file.path.clone(),
         ..SweepResult::new(session, &loaded, union.seeds, tally)
     })
 }
 
 /// Rejects an output directory that is also an input.
-fn reject_overlap(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
+fn check_output_not_input(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
     let canonical = |dir: &Path| std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf());
     if dirs.iter().any(|dir| canonical(dir) == canonical(out)) {
         let text = format!("{}: --out must not be one of the directories to merge", out.display());
@@ -106,26 +109,26 @@ fn reject_overlap(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
 }
 
 /// Reports results from a different build, and rejects results of a different scenario.
-fn check_build(
+fn check_build_and_scenario(
     session: &Session,
-    stored: &Envelope,
-    local: &Envelope,
+    stored: &SweepEnvelope,
+    local: &SweepEnvelope,
     dir: &Path,
-) -> Result<Option<OtherBuild>, Error> {
-    let other = OtherBuild::of(stored, local);
+) -> Result<Option<BuildMismatch>, Error> {
+    let other = BuildMismatch::detect(stored, local);
     match &other {
-        Some(other) => session.note(&other.note(dir, &local.scenario)),
+        Some(other) => session.emit_diagnostic(&other.format_note(dir, &local.scenario)),
         None if stored.same_inputs(local) => {}
         None => {
             let text = "the scenario or plan has changed since this sweep was run";
-            return Err(Error::data(format!("{}: {text}", dir.display())));
+            return Err(Error::invalid_data(format!("{}: {text}", dir.display())));
         }
     }
     Ok(other)
 }
 
-fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
-    let mut all: Option<Union> = None;
+fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<MergedSweeps, Error> {
+    let mut all: Option<MergedSweeps> = None;
     let mut empty = Vec::new();
     let has_sweep =
         |dir: &&PathBuf| dir.join("envelope.json").exists() || dir.join("results.jsonl").exists();
@@ -135,65 +138,68 @@ fn union(session: &Session, dirs: &[PathBuf]) -> Result<Union, Error> {
             empty.push(dir.clone());
             continue;
         }
-        let (envelope, lines, damaged) = read_unlocked(dir)?;
+        let (envelope, result_lines, damaged) = read_sweep_without_lock(dir)?;
         if envelope.listed.is_some() {
             let text = "a sweep that used --seeds-from cannot be merged, because its seeds are not a \
                  range";
-            return Err(Error::data(format!("{}: {text}", dir.display())));
+            return Err(Error::invalid_data(format!("{}: {text}", dir.display())));
         }
         if damaged > 0 {
-            let corrupt = host::human::counted(damaged, "corrupt lines");
-            session.note(&format!("{}: skipped {corrupt}\n", dir.display()));
+            let corrupt = host::human::format_count(damaged, "corrupt lines");
+            session.emit_diagnostic(&format!("{}: skipped {corrupt}\n", dir.display()));
         }
-        let range = seeds(&envelope.sweep.seeds).map_err(|why| {
-            Error::data(format!("{}: invalid envelope.json: {why}", dir.display()))
+        let range = parse_seed_range(&envelope.sweep.seeds).map_err(|why| {
+            Error::invalid_data(format!("{}: invalid envelope.json: {why}", dir.display()))
         })?;
-        let parsed_shard = shard(&envelope.sweep.shard);
-        let part = (dir.clone(), Seeds::of(range.clone(), parsed_shard.unwrap_or_default()));
+        let parsed_shard = parse_shard(&envelope.sweep.shard);
+        let part =
+            (dir.clone(), SeedSet::from_range(range.clone(), parsed_shard.unwrap_or_default()));
         let Some(union) = &mut all else {
-            all = Some(Union {
+            all = Some(MergedSweeps {
                 envelope,
                 seeds: range.into(),
-                lines,
-                parts: vec![part],
-                empty: Vec::new(),
+                result_lines,
+                sweep_dirs: vec![part],
+                dirs_without_sweep: Vec::new(),
             });
             continue;
         };
         if !union.envelope.same_inputs(&envelope) {
-            let first = union.parts[0].0.display();
+            let first = union.sweep_dirs[0].0.display();
             let dir = dir.display();
-            return Err(Error::data(format!(
+            return Err(Error::invalid_data(format!(
                 "{dir}: cannot be merged with {first}, because the build, scenario or options \
                  differ"
             )));
         }
-        union.parts.push(part);
+        union.sweep_dirs.push(part);
         let merged_range = &mut union.seeds.range;
         *merged_range = merged_range.start.min(range.start)..merged_range.end.max(range.end);
-        for (seed, line) in lines {
-            add(&mut union.lines, seed, line)?;
+        for (seed, line) in result_lines {
+            merge_seed_result(&mut union.result_lines, seed, line)?;
         }
     }
     let mut union = all.ok_or_else(|| Error::usage("no directories to merge"))?;
-    union.empty = empty;
+    union.dirs_without_sweep = empty;
     let range = &union.seeds.range;
     union.envelope.sweep.seeds = format!("{range:?}");
     union.envelope.sweep.shard = Shard::default().to_string();
     let range = range.clone();
-    union.lines.retain(|seed, _| range.contains(seed));
+    union.result_lines.retain(|seed, _| range.contains(seed));
     Ok(union)
 }
 
 /// Adds a result. If it contradicts an earlier result for the seed, the seed becomes flaky.
-fn add(lines: &mut Lines, seed: u64, text: String) -> Result<(), Error> {
+fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result<(), Error> {
     match lines.entry(seed) {
         Entry::Vacant(vacant) => {
             vacant.insert(text);
         }
         Entry::Occupied(mut existing) if *existing.get() != text => {
-            let flaky =
-                rerun::compare(parse_result(seed, existing.get())?, &parse_result(seed, &text)?);
+            let flaky = rerun::merge_with_rerun(
+                parse_seed_result(seed, existing.get())?,
+                &parse_seed_result(seed, &text)?,
+            );
             existing.insert(json::to_string(&flaky));
         }
         Entry::Occupied(_) => {}
@@ -202,49 +208,65 @@ fn add(lines: &mut Lines, seed: u64, text: String) -> Result<(), Error> {
 }
 
 /// Reconstructs the run spec of the sweep that wrote `envelope`.
-fn stored_spec(envelope: &Envelope) -> Result<RunSpec, Error> {
+fn run_spec_from_envelope(envelope: &SweepEnvelope) -> Result<RunSpec, Error> {
     let invocation = &envelope.sweep;
     let spec = RunSpec::from_arguments(&invocation.asked, &invocation.arguments);
-    spec.filter(|spec| !spec.scenario.is_empty())
-        .ok_or_else(|| Error::data("envelope.json does not record a valid scenario and arguments"))
+    spec.filter(|spec| !spec.scenario.is_empty()).ok_or_else(|| {
+        Error::invalid_data("envelope.json does not record a valid scenario and arguments")
+    })
 }
 
 /// Returns the seeds that are in none of the directories.
-fn missing_seeds(Union { seeds, lines, .. }: &Union) -> Option<Gap> {
+fn missing_seeds(
+    MergedSweeps { seeds, result_lines: lines, .. }: &MergedSweeps,
+) -> Option<MergeGap> {
     let count = seeds.count().saturating_sub(lines.len() as u64);
     let absent = seeds.range.clone().filter(|seed| !lines.contains_key(seed));
-    (count > 0).then(|| Gap::Seeds { count, first: absent.take(LISTED_SEEDS_MAX).collect() })
+    (count > 0).then(|| MergeGap::MissingSeeds {
+        count,
+        first_seeds: absent.take(MISSING_SEEDS_LISTED_MAX).collect(),
+    })
 }
 
 /// Returns the shards that have missing seeds. Returns nothing unless all directories are shards of
 /// the same sweep.
 fn incomplete_shards(
-    Union { lines, parts, .. }: &Union,
+    MergedSweeps { result_lines, sweep_dirs, .. }: &MergedSweeps,
     spec: &RunSpec,
     program: &str,
-) -> Vec<Gap> {
-    let Some((first, Seeds { range, shard, .. })) = parts.first() else { return Vec::new() };
-    if shard.of == 1
-        || parts.iter().any(|(_, part)| (&part.range, part.shard.of) != (range, shard.of))
+) -> Vec<MergeGap> {
+    let Some((first, SeedSet { range, shard, .. })) = sweep_dirs.first() else { return Vec::new() };
+    if shard.shard_count == 1
+        || sweep_dirs
+            .iter()
+            .any(|(_, part)| (&part.range, part.shard.shard_count) != (range, shard.shard_count))
     {
         return Vec::new();
     }
     let mut finished_by_shard: BTreeMap<u64, u64> = BTreeMap::new();
-    lines.keys().for_each(|seed| *finished_by_shard.entry(seed % shard.of + 1).or_default() += 1);
-    let arguments = format!(" {}{}", quoted(&spec.scenario), spec.shell_arguments());
+    result_lines
+        .keys()
+        .for_each(|seed| *finished_by_shard.entry(seed % shard.shard_count + 1).or_default() += 1);
+    let arguments = format!(" {}{}", shell_quote(&spec.scenario), spec.shell_arguments());
     let shard_gap = |number| {
-        let seeds = Seeds::of(range.clone(), Shard { number, of: shard.of });
-        let finished = finished_by_shard.get(&number).copied().unwrap_or(0);
-        let total = seeds.count();
-        let dir = parts.iter().find(|(_, part)| *part == seeds).map(|(dir, _)| dir.clone());
+        let seeds =
+            SeedSet::from_range(range.clone(), Shard { number, shard_count: shard.shard_count });
+        let finished_seeds = finished_by_shard.get(&number).copied().unwrap_or(0);
+        let total_seeds = seeds.count();
+        let dir = sweep_dirs.iter().find(|(_, part)| *part == seeds).map(|(dir, _)| dir.clone());
         let dir = dir.unwrap_or_else(|| sibling_shard_dir(first, shard.number, number));
         let shard = seeds.shard;
-        let dir = quoted(&dir.display().to_string());
-        let command =
+        let dir = shell_quote(&dir.display().to_string());
+        let resume_command =
             format!("{program} sweep{arguments} --seeds {range:?} --shard {shard} --out {dir}");
-        (finished < total).then_some(Gap::Shard { shard, finished, total, command })
+        (finished_seeds < total_seeds).then_some(MergeGap::IncompleteShard {
+            shard,
+            finished_seeds,
+            total_seeds,
+            resume_command,
+        })
     };
-    (1..=shard.of).filter_map(shard_gap).collect()
+    (1..=shard.shard_count).filter_map(shard_gap).collect()
 }
 
 /// Guesses the directory of shard `other`, given that `dir` is the directory of shard `own`.
@@ -274,27 +296,30 @@ mod tests {
                 ..SeedResult::empty("swarm", seed, Verdict::Pass)
             })
         };
-        let mut lines = Lines::new();
+        let mut result_lines = LinesBySeed::new();
         for (seed, digest) in [(1, "aa"), (3, "cc"), (1, "aa"), (3, "dd")] {
-            add(&mut lines, seed, line(seed, digest)).unwrap();
+            merge_seed_result(&mut result_lines, seed, line(seed, digest)).unwrap();
         }
-        assert_eq!(lines[&1], line(1, "aa"));
-        assert_eq!(SeedResult::parse(&lines[&3]).unwrap().verdict, Verdict::Flaky);
-        let union = Union {
-            envelope: Envelope::default(),
+        assert_eq!(result_lines[&1], line(1, "aa"));
+        assert_eq!(SeedResult::parse(&result_lines[&3]).unwrap().verdict, Verdict::Flaky);
+        let union = MergedSweeps {
+            envelope: SweepEnvelope::default(),
             seeds: (0..5).into(),
-            lines,
-            parts: Vec::new(),
-            empty: Vec::new(),
+            result_lines,
+            sweep_dirs: Vec::new(),
+            dirs_without_sweep: Vec::new(),
         };
-        assert_eq!(missing_seeds(&union), Some(Gap::Seeds { count: 3, first: vec![0, 2, 4] }));
+        assert_eq!(
+            missing_seeds(&union),
+            Some(MergeGap::MissingSeeds { count: 3, first_seeds: vec![0, 2, 4] })
+        );
     }
 
     #[test]
     fn envelope_without_a_scenario_is_rejected() {
-        let mut envelope = Envelope::default();
-        assert!(stored_spec(&envelope).is_err());
+        let mut envelope = SweepEnvelope::default();
+        assert!(run_spec_from_envelope(&envelope).is_err());
         envelope.sweep.asked = "a/b.toml".to_string();
-        assert_eq!(stored_spec(&envelope).unwrap(), RunSpec::new("a/b.toml"));
+        assert_eq!(run_spec_from_envelope(&envelope).unwrap(), RunSpec::new("a/b.toml"));
     }
 }

@@ -6,27 +6,27 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::envelope::Envelope;
-use crate::origin::Origin;
+use super::envelope::SweepEnvelope;
+use crate::origin::RunOrigin;
 
 /// The maximum number of differing tables that a message lists.
-const LISTED_TABLES_MAX: usize = 8;
+const CHANGED_TABLES_LISTED_MAX: usize = 8;
 
 /// Describes stored results that were produced by a different build.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct OtherBuild {
+pub struct BuildMismatch {
     /// The build and scenario of the results.
-    pub origin: Origin,
+    pub stored_origin: RunOrigin,
     /// The scenario tables whose values have changed since. `None` if the envelope does not record
     /// enough to tell.
     pub changed_tables: Option<Vec<String>>,
 }
 
-impl OtherBuild {
+impl BuildMismatch {
     /// Compares the stored envelope with that of this build. Returns `None` if the builds are the
     /// same.
-    pub(super) fn of(stored: &Envelope, local: &Envelope) -> Option<OtherBuild> {
+    pub(super) fn detect(stored: &SweepEnvelope, local: &SweepEnvelope) -> Option<BuildMismatch> {
         if stored.same_build(local) {
             return None;
         }
@@ -38,18 +38,18 @@ impl OtherBuild {
             }
             _ => None,
         };
-        Some(OtherBuild { origin: stored.origin(), changed_tables: changed })
+        Some(BuildMismatch { stored_origin: stored.origin(), changed_tables: changed })
     }
 
     /// Returns the message that tells the user about the different build.
-    pub(super) fn note(&self, dir: &Path, scenario: &str) -> String {
+    pub(super) fn format_note(&self, dir: &Path, scenario: &str) -> String {
         let dir = dir.display();
-        let version = &self.origin.version;
+        let version = &self.stored_origin.version;
         let changed = match self.changed_tables.as_deref() {
             Some([]) => String::new(),
             Some(keys) => {
-                let more = if keys.len() > LISTED_TABLES_MAX { ", ..." } else { "" };
-                let listed = &keys[..keys.len().min(LISTED_TABLES_MAX)];
+                let more = if keys.len() > CHANGED_TABLES_LISTED_MAX { ", ..." } else { "" };
+                let listed = &keys[..keys.len().min(CHANGED_TABLES_LISTED_MAX)];
                 format!(", which has different values in {}{more}", listed.join(", "))
             }
             None => ", which may have different values".to_string(),
@@ -68,25 +68,25 @@ mod tests {
 
     #[test]
     fn changed_tables_are_reported_if_known() {
-        let envelope = |program: &str, contents: &str, ci: &str| Envelope {
+        let envelope = |program: &str, contents: &str, ci: &str| SweepEnvelope {
             program: program.to_string(),
             contents: contents.to_string(),
             tables: Some([("ci".into(), ci.into()), ("shows".into(), "1".into())].into()),
-            ..Envelope::default()
+            ..SweepEnvelope::default()
         };
         let local = envelope("1", "1", "9");
-        let compare = |stored: Envelope| {
-            let other = OtherBuild::of(&stored, &local).unwrap();
-            (other.note(Path::new("old"), "swarm"), other.changed_tables)
+        let compare = |stored: SweepEnvelope| {
+            let other = BuildMismatch::detect(&stored, &local).unwrap();
+            (other.format_note(Path::new("old"), "swarm"), other.changed_tables)
         };
-        assert_eq!(OtherBuild::of(&local, &local), None);
+        assert_eq!(BuildMismatch::detect(&local, &local), None);
         let (text, changed) = compare(envelope("2", "1", "9"));
         assert!(text.ends_with("with the current scenario swarm\n"), "{text}");
         assert_eq!(changed, Some(Vec::new()));
         let (text, changed) = compare(envelope("2", "2", "8"));
         assert!(text.ends_with("which has different values in ci\n"), "{text}");
         assert_eq!(changed, Some(vec!["ci".to_string()]));
-        let (text, changed) = compare(Envelope { tables: None, ..envelope("2", "2", "8") });
+        let (text, changed) = compare(SweepEnvelope { tables: None, ..envelope("2", "2", "8") });
         assert!(text.ends_with("which may have different values\n"), "{text}");
         assert_eq!(changed, None);
     }

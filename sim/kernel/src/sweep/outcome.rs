@@ -7,13 +7,13 @@ use std::time::Duration;
 use seed::outcome::exit;
 use seed::scenario::Scenario;
 
-use super::other_build::OtherBuild;
+use super::other_build::BuildMismatch;
 use super::spec::{LoadedSpec, RunSpec};
-use super::tally::Tally;
-use crate::error::worst;
-use crate::origin::Origin;
-use crate::saved_plans::{self, Replayed};
-use crate::seeds::{Seeds, Shard};
+use super::tally::SweepTally;
+use crate::error::worst_exit_code;
+use crate::origin::RunOrigin;
+use crate::saved_plans::{self, PlanReplayReport};
+use crate::seeds::{SeedSet, Shard};
 use crate::session::Session;
 
 /// The result of a sweep of one scenario.
@@ -21,95 +21,99 @@ use crate::session::Session;
 #[non_exhaustive]
 pub struct SweepResult {
     /// The scenario name and options that every seed ran with.
-    pub spec: RunSpec,
+    pub run_spec: RunSpec,
     /// The scenario, with the spec's overrides applied.
     pub scenario: Arc<Scenario>,
     /// The command that starts this program, for the commands that a report suggests.
-    pub program: &'static str,
+    pub program_name: &'static str,
     /// The requested seeds.
-    pub seeds: Seeds,
+    pub requested_seeds: SeedSet,
     /// The totals over the finished seeds.
-    pub tally: Arc<Tally>,
+    pub tally: Arc<SweepTally>,
     /// The results of replaying the scenario's saved plans before the sweep.
-    pub replayed_plans: Vec<Replayed>,
+    pub replayed_plans: Vec<PlanReplayReport>,
     /// The seeds, shards and directories that are missing from merged results.
-    pub gaps: Vec<Gap>,
+    pub merge_gaps: Vec<MergeGap>,
     /// The build that ran the seeds; `None` for output that must not depend on it.
-    pub origin: Option<Origin>,
+    pub origin: Option<RunOrigin>,
     /// Set if the results are from a different build than the running one.
-    pub other_build: Option<OtherBuild>,
+    pub build_mismatch: Option<BuildMismatch>,
     /// A warning that seeds from a list of recorded failures have now passed.
-    pub warning: Option<String>,
+    pub not_reproduced_warning: Option<String>,
     /// The exit code of an interrupt or error that ended the sweep early.
-    pub aborted: Option<i32>,
+    pub abort_exit_code: Option<i32>,
     /// The wall time of this invocation.
     pub elapsed: Duration,
     /// The file that holds every seed's result.
-    pub results: PathBuf,
+    pub results_path: PathBuf,
 }
 
 /// A missing part of a merged sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Gap {
+pub enum MergeGap {
     /// Seeds in the range that are in none of the directories.
-    Seeds {
+    MissingSeeds {
         /// The number of missing seeds.
         count: u64,
         /// The first few missing seeds.
-        first: Vec<u64>,
+        first_seeds: Vec<u64>,
     },
     /// A shard with missing seeds.
-    Shard {
+    IncompleteShard {
         /// The shard.
         shard: Shard,
         /// The number of seeds that have finished.
-        finished: u64,
+        finished_seeds: u64,
         /// The number of seeds in the shard.
-        total: u64,
+        total_seeds: u64,
         /// The command that finishes it.
-        command: String,
+        resume_command: String,
     },
     /// A directory without a sweep. It is reported separately because its seeds may be outside the
     /// merged range, where they would not be noticed as missing.
-    Directory(PathBuf),
+    DirWithoutSweep(PathBuf),
 }
 
 impl SweepResult {
     pub(super) fn new(
         session: &Session,
         loaded: &LoadedSpec,
-        seeds: Seeds,
-        tally: Tally,
+        requested_seeds: SeedSet,
+        tally: SweepTally,
     ) -> SweepResult {
         SweepResult {
-            spec: loaded.spec.clone(),
+            run_spec: loaded.spec.clone(),
             scenario: loaded.scenario.clone(),
-            program: session.registry.program(),
-            seeds,
+            program_name: session.registry.program(),
+            requested_seeds,
             tally: Arc::new(tally),
             replayed_plans: Vec::new(),
-            gaps: Vec::new(),
+            merge_gaps: Vec::new(),
             origin: None,
-            other_build: None,
-            warning: None,
-            aborted: None,
+            build_mismatch: None,
+            not_reproduced_warning: None,
+            abort_exit_code: None,
             elapsed: Duration::ZERO,
-            results: PathBuf::new(),
+            results_path: PathBuf::new(),
         }
     }
 
     /// The exit code of the sweep; 0 if it passed.
     pub fn exit_code(&self) -> i32 {
-        let from_results =
-            || worst([self.tally.exit_code(&self.scenario), self.exit_code_of_plans_and_gaps()]);
-        self.aborted.unwrap_or_else(from_results)
+        let from_results = || {
+            worst_exit_code([
+                self.tally.exit_code(&self.scenario),
+                self.exit_code_of_plans_and_gaps(),
+            ])
+        };
+        self.abort_exit_code.unwrap_or_else(from_results)
     }
 
     /// The exit code that the sweep would have if no seed had failed.
-    pub fn exit_code_without_seeds(&self) -> i32 {
-        let aborted = self.aborted.unwrap_or(exit::OK);
-        worst([
+    pub fn exit_code_ignoring_seeds(&self) -> i32 {
+        let aborted = self.abort_exit_code.unwrap_or(exit::OK);
+        worst_exit_code([
             self.tally.aggregate_exit_code(&self.scenario),
             self.exit_code_of_plans_and_gaps(),
             aborted,
@@ -117,7 +121,7 @@ impl SweepResult {
     }
 
     fn exit_code_of_plans_and_gaps(&self) -> i32 {
-        let incomplete = if self.gaps.is_empty() { exit::OK } else { exit::VACUOUS };
-        worst([saved_plans::exit_code(&self.replayed_plans), incomplete])
+        let incomplete = if self.merge_gaps.is_empty() { exit::OK } else { exit::VACUOUS };
+        worst_exit_code([saved_plans::saved_plans_exit_code(&self.replayed_plans), incomplete])
     }
 }

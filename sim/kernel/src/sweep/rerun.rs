@@ -10,36 +10,36 @@
 //! new worker.
 
 use seed::digest::Digest;
-use seed::outcome::{Class, Verdict, Violation};
+use seed::outcome::{FailureClass, Verdict, Violation};
 
-use crate::result::{Rerun, SeedResult};
+use crate::result::{RerunComparison, SeedResult};
 
 /// One in this many non-failing seeds is run a second time.
 const RERUN_ONE_IN: u128 = 20;
 
 /// Returns whether the seed must be run a second time.
-pub fn is_needed(run: &SeedResult) -> bool {
-    run.ran() && (run.verdict == Verdict::Fail || is_sampled(run.seed))
+pub fn needs_rerun(run: &SeedResult) -> bool {
+    run.has_run() && (run.verdict == Verdict::Fail || is_sampled_for_rerun(run.seed))
 }
 
-fn is_sampled(seed: u64) -> bool {
+fn is_sampled_for_rerun(seed: u64) -> bool {
     let mut digest = Digest::default();
     digest.add(|b| b.extend_from_slice(format!("again {seed}").as_bytes()));
     u128::from_str_radix(&digest.hex(), 16).is_ok_and(|hash| hash.is_multiple_of(RERUN_ONE_IN))
 }
 
 /// Combines the two runs of a seed into one result, which is flaky if they differ.
-pub fn compare(first: SeedResult, second: &SeedResult) -> SeedResult {
+pub fn merge_with_rerun(first: SeedResult, second: &SeedResult) -> SeedResult {
     if first == *second {
-        return SeedResult { again: Some(Rerun::Same), ..first };
+        return SeedResult { again: Some(RerunComparison::Same), ..first };
     }
     let text = describe_difference(&first, second);
     let mut run = first;
     run.violations
         .insert(0, Violation { check: "again".to_string(), at_ns: 0, hosts: Vec::new(), text });
     run.verdict = Verdict::Flaky;
-    run.class = Some(Class::Nondeterminism);
-    run.again = Some(Rerun::Differs);
+    run.class = Some(FailureClass::Nondeterminism);
+    run.again = Some(RerunComparison::Differs);
     run
 }
 
@@ -48,7 +48,7 @@ fn describe_difference(a: &SeedResult, b: &SeedResult) -> String {
     let describe = |run: &SeedResult| {
         let class = run.class.map_or(String::new(), |class| format!(" {}", class.word()));
         let digest = match run.violations.first() {
-            Some(why) if !run.ran() => format!("none, {:?}", why.text),
+            Some(why) if !run.has_run() => format!("none, {:?}", why.text),
             _ => run.digest.chars().take(12).collect(),
         };
         format!("{}{class} {digest}", run.verdict.word())
@@ -68,33 +68,34 @@ fn describe_difference(a: &SeedResult, b: &SeedResult) -> String {
 mod tests {
     use super::*;
 
-    fn run(seed: u64, verdict: Verdict, digest: &str) -> SeedResult {
+    fn seed_result(seed: u64, verdict: Verdict, digest: &str) -> SeedResult {
         SeedResult { digest: digest.to_string(), ..SeedResult::empty("swarm", seed, verdict) }
     }
 
     #[test]
     fn every_failure_and_one_in_twenty_passes_is_rerun() {
-        let passing =
-            (0..20_000).filter(|seed| is_needed(&run(*seed, Verdict::Pass, "ab"))).count();
+        let passing = (0..20_000)
+            .filter(|seed| needs_rerun(&seed_result(*seed, Verdict::Pass, "ab")))
+            .count();
         assert!((900..1_100).contains(&passing), "{passing} of 20000");
-        assert!((0..100).all(|seed| is_needed(&run(seed, Verdict::Fail, "ab"))));
+        assert!((0..100).all(|seed| needs_rerun(&seed_result(seed, Verdict::Fail, "ab"))));
         assert!(
-            (0..100).all(|seed| !is_needed(&run(seed, Verdict::Fail, ""))),
+            (0..100).all(|seed| !needs_rerun(&seed_result(seed, Verdict::Fail, ""))),
             "a seed that killed its worker is not rerun"
         );
     }
 
     #[test]
     fn any_difference_is_flaky() {
-        let first = run(3, Verdict::Pass, "abcdefabcdefabcdef");
-        let same = compare(first.clone(), &first);
-        assert_eq!((same.again, same.verdict), (Some(Rerun::Same), Verdict::Pass));
-        let other = compare(first.clone(), &run(3, Verdict::Fail, "fedcba"));
-        assert_eq!((other.again, other.verdict), (Some(Rerun::Differs), Verdict::Flaky));
+        let first = seed_result(3, Verdict::Pass, "abcdefabcdefabcdef");
+        let same = merge_with_rerun(first.clone(), &first);
+        assert_eq!((same.again, same.verdict), (Some(RerunComparison::Same), Verdict::Pass));
+        let other = merge_with_rerun(first.clone(), &seed_result(3, Verdict::Fail, "fedcba"));
+        assert_eq!((other.again, other.verdict), (Some(RerunComparison::Differs), Verdict::Flaky));
         let text = &other.violations[0].text;
         assert!(text.contains("pass abcdefabcdef;") && text.contains("fail fedcba"), "{text}");
         let polls = SeedResult { polls: 8, ..first.clone() };
-        let text = &compare(first, &polls).violations[0].text;
+        let text = &merge_with_rerun(first, &polls).violations[0].text;
         assert!(text.ends_with("differ in polls"), "{text}");
     }
 }

@@ -2,16 +2,16 @@
 //! text, so without this, rewording a check would make users' stored failures count as new.
 
 /// Returns the text that earlier versions printed for this violation of `check`.
-pub(super) fn former_text(check: &str, text: &str) -> String {
-    let rules = REWORDED.iter().filter(|(name, ..)| name.is_empty() || *name == check);
+pub(super) fn previous_release_text(check: &str, text: &str) -> String {
+    let rules = REWORDED_VIOLATIONS.iter().filter(|(name, ..)| name.is_empty() || *name == check);
     rules.fold(text.to_string(), |text, (_, current, former)| {
-        rewrite(&text, current, former).unwrap_or(text)
+        replace_template(&text, current, former).unwrap_or(text)
     })
 }
 
 /// Replaces the first match of the template `current` in `text` with the template `former`. The
 /// text that each `{}` stands for is kept. Returns `None` if the template does not match.
-fn rewrite(text: &str, current: &str, former: &str) -> Option<String> {
+fn replace_template(text: &str, current: &str, former: &str) -> Option<String> {
     let last = current.matches("{}").count();
     let mut out = String::new();
     let mut rest = text;
@@ -29,7 +29,7 @@ fn rewrite(text: &str, current: &str, former: &str) -> Option<String> {
 /// The check (empty for any), the current template, and the template of the last release. Within a
 /// check, longer templates come first, because they may contain the shorter ones.
 #[rustfmt::skip]
-const REWORDED: &[(&str, &str, &str)] = &[
+const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
     ("", "the transaction read {}, which contradicts its own earlier operations", "it read {}, against its own earlier steps"),
     ("", "the transaction read {}, an intermediate state of another transaction", "it read {}, amid the appends of another"),
     ("", "{} values were never dequeued, and only {} dequeues were indeterminate", "{} values were never taken, and {} dequeues had no answer"),
@@ -163,15 +163,15 @@ const REWORDED: &[(&str, &str, &str)] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sweep::kind::signature;
+    use crate::sweep::kind::violation_signature;
 
     #[test]
     fn every_template_maps_back_to_its_former_kind() {
-        for (check, current, former) in REWORDED {
-            let text = former_text(check, &current.replace("{}", "7"));
+        for (check, current, former) in REWORDED_VIOLATIONS {
+            let text = previous_release_text(check, &current.replace("{}", "7"));
             assert_eq!(
-                signature(&text),
-                signature(&former.replace("{}", "7")),
+                violation_signature(&text),
+                violation_signature(&former.replace("{}", "7")),
                 "{check}: {current}"
             );
         }
@@ -182,7 +182,7 @@ mod tests {
         let text =
             "t/0: the records of client 2 contain a duplicate: record 5 is at offsets 8 and 9";
         let former = "t/0: what client 2 sent is there twice: record 5 at 8 and at 9";
-        assert_eq!(former_text("idempotent_once", text), former);
-        assert_eq!(former_text("another_check", text), text);
+        assert_eq!(previous_release_text("idempotent_once", text), former);
+        assert_eq!(previous_release_text("another_check", text), text);
     }
 }

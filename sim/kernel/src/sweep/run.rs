@@ -7,56 +7,59 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use host::text::quoted;
+use host::text::shell_quote;
 use seed::scenario::Scenario;
 
-use super::config::{Directory, Resume, SweepConfig};
-use super::directory::{self, OpenedDirectory};
-use super::envelope::Envelope;
-use super::other_build::OtherBuild;
+use super::config::{ResultsDirectory, ResumeMode, SweepConfig};
+use super::directory::{self, OpenedSweepDirectory};
+use super::envelope::SweepEnvelope;
+use super::other_build::BuildMismatch;
 use super::outcome::SweepResult;
-use super::runner::Runner;
+use super::runner::SeedRunner;
 use super::spec::LoadedSpec;
-use super::state::{Event, State};
+use super::state::{SweepEvent, SweepState};
 use crate::error::Error;
-use crate::external_programs::has_programs;
+use crate::external_programs::has_external_programs;
 use crate::hash::short_hash;
-use crate::origin::Origin;
-use crate::parallel::{Stop, locked};
-use crate::result_store::{Lines, OnMismatch};
+use crate::origin::RunOrigin;
+use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
+use crate::result_store::{LinesBySeed, OnEnvelopeMismatch};
 use crate::saved_plans;
-use crate::seeds::Seeds;
+use crate::seeds::SeedSet;
 use crate::session::Session;
 
 /// A sweep whose scenario and options have been validated, but which has not written any files yet.
 pub struct Sweep<'a> {
     session: &'a Session,
     config: SweepConfig,
-    loaded: LoadedSpec,
-    seeds: Seeds,
+    loaded_spec: LoadedSpec,
+    seeds: SeedSet,
 }
 
 impl<'a> Sweep<'a> {
     /// Loads the scenario and validates every name in `config`.
     pub fn new(session: &'a Session, mut config: SweepConfig) -> Result<Sweep<'a>, Error> {
         config.validate()?;
-        config.spec.changes.apply_plan();
-        let loaded = LoadedSpec::new(session, config.spec.clone())?;
-        let scenario = &loaded.scenario;
-        let seeds = match &config.list {
-            Some(list) => list.seeds(&scenario.name, config.shard)?,
-            None => Seeds::of(config.seeds.clone().unwrap_or(0..scenario.ci.seeds), config.shard),
+        config.run_spec.changes.merge_plan_settings();
+        let loaded_spec = LoadedSpec::new(session, config.run_spec.clone())?;
+        let scenario = &loaded_spec.scenario;
+        let seeds = match &config.seed_list {
+            Some(list) => list.seeds_for_scenario(&scenario.name, config.shard)?,
+            None => SeedSet::from_range(
+                config.seeds.clone().unwrap_or(0..scenario.ci.seeds),
+                config.shard,
+            ),
         };
-        Ok(Sweep { session, config, loaded, seeds })
+        Ok(Sweep { session, config, loaded_spec, seeds })
     }
 
     /// The scenario, with the spec's overrides applied.
     pub fn scenario(&self) -> &Scenario {
-        &self.loaded.scenario
+        &self.loaded_spec.scenario
     }
 
     /// The seeds of the sweep.
-    pub fn seeds(&self) -> &Seeds {
+    pub fn seeds(&self) -> &SeedSet {
         &self.seeds
     }
 
@@ -72,78 +75,90 @@ impl<'a> Sweep<'a> {
     /// Locks the directory, reads its results and replays the saved plans. Use this instead of
     /// [`Sweep::run`] to observe or stop the sweep.
     pub fn open(&self) -> Result<OpenSweep<'_>, Error> {
-        let Sweep { session, config, loaded, seeds } = self;
-        let scenario = &loaded.scenario;
+        let Sweep { session, config, loaded_spec, seeds } = self;
+        let scenario = &loaded_spec.scenario;
         let dir = self.directory();
         let foreign = match (config.resume, &config.directory) {
-            (Resume::Auto, Directory::Default) => OnMismatch::Replace,
-            (Resume::Auto | Resume::IfPresent, _) => OnMismatch::Refuse,
-            (Resume::Required, _) => OnMismatch::RequireExisting,
+            (ResumeMode::Auto, ResultsDirectory::Default) => OnEnvelopeMismatch::Replace,
+            (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnEnvelopeMismatch::Refuse,
+            (ResumeMode::Required, _) => OnEnvelopeMismatch::RequireExisting,
         };
-        let envelope = Envelope::new(loaded, seeds)?;
-        let OpenedDirectory { mut results_file, mut lines, damaged, foreign_envelope: other } =
-            directory::open(&dir, &envelope, foreign)?;
+        let envelope = SweepEnvelope::new(loaded_spec, seeds)?;
+        let OpenedSweepDirectory {
+            mut results_file,
+            mut stored_lines,
+            corrupt_lines,
+            other_build_envelope: other,
+        } = directory::open_sweep_directory(&dir, &envelope, foreign)?;
         let path = results_file.path.clone();
-        if damaged > 0 {
-            let corrupt = host::human::counted(damaged, "corrupt lines");
-            session.note(&format!(
+        if corrupt_lines > 0 {
+            let corrupt = host::human::format_count(corrupt_lines, "corrupt lines");
+            session.emit_diagnostic(&format!(
                 "{}: dropped {corrupt}; the affected seeds will run again\n",
                 path.display()
             ));
         }
-        lines.retain(|seed, _| seeds.contains(*seed));
-        if lines.len() as u64 == seeds.count() && foreign == OnMismatch::Replace {
+        stored_lines.retain(|seed, _| seeds.contains(*seed));
+        if stored_lines.len() as u64 == seeds.count() && foreign == OnEnvelopeMismatch::Replace {
             results_file.clear()?;
-            lines.clear();
+            stored_lines.clear();
         }
-        let other_build = other.and_then(|stored| OtherBuild::of(&stored, &envelope));
-        if let Some(other) = &other_build {
-            self.require_complete(&dir, &lines)?;
-            session.note(&other.note(&dir, &scenario.name));
+        let build_mismatch = other.and_then(|stored| BuildMismatch::detect(&stored, &envelope));
+        if let Some(other) = &build_mismatch {
+            self.require_all_results(&dir, &stored_lines)?;
+            session.emit_diagnostic(&other.format_note(&dir, &scenario.name));
         }
-        self.note_resumed(&path, &lines);
+        self.print_resume_note(&path, &stored_lines);
 
-        let name_or_path = &loaded.spec.scenario;
-        let mut tally = config.policy.tally(seeds.shard.of, session.is_fix(name_or_path, scenario));
-        tally.partial = seeds.listed.is_some();
+        let name_or_path = &loaded_spec.spec.scenario;
+        let mut tally = config
+            .failure_policy
+            .empty_tally(seeds.shard.shard_count, session.is_fix_scenario(name_or_path, scenario));
+        tally.is_biased_sample = seeds.explicit_seeds.is_some();
         // Replaying saved plans with this build proves nothing about the results of a different
         // build.
-        let (replayed_plans, origin) = match &other_build {
-            Some(other) => (Vec::new(), other.origin.clone()),
+        let (replayed_plans, origin) = match &build_mismatch {
+            Some(other) => (Vec::new(), other.stored_origin.clone()),
             None => (
-                saved_plans::replay(session, name_or_path, scenario, config.renew_plans)?,
-                Origin::current(scenario),
+                saved_plans::replay_saved_plans(
+                    session,
+                    name_or_path,
+                    scenario,
+                    config.renew_plans,
+                )?,
+                RunOrigin::current(scenario),
             ),
         };
         let result = SweepResult {
             replayed_plans,
             origin: Some(origin),
-            other_build,
-            results: path,
-            ..SweepResult::new(session, loaded, seeds.clone(), tally)
+            build_mismatch,
+            results_path: path,
+            ..SweepResult::new(session, loaded_spec, seeds.clone(), tally)
         };
-        let recorded_origin = config.list.as_ref().and_then(|list| list.origin(&scenario.name));
-        let stored = lines.keys().copied().collect();
-        let state = State::new(result, recorded_origin, results_file, lines);
-        Ok(OpenSweep { sweep: self, stored, state: Arc::new(Mutex::new(state)) })
+        let recorded_origin =
+            config.seed_list.as_ref().and_then(|list| list.origin_for_scenario(&scenario.name));
+        let stored_seeds = stored_lines.keys().copied().collect();
+        let state = SweepState::new(result, recorded_origin, results_file, stored_lines);
+        Ok(OpenSweep { sweep: self, stored_seeds, state: Arc::new(Mutex::new(state)) })
     }
 
-    pub(super) fn loaded(&self) -> &LoadedSpec {
-        &self.loaded
+    pub(super) fn loaded_spec(&self) -> &LoadedSpec {
+        &self.loaded_spec
     }
 
     pub(super) fn directory(&self) -> PathBuf {
-        let name = &self.loaded.scenario.name;
+        let name = &self.loaded_spec.scenario.name;
         match &self.config.directory {
-            Directory::At(dir) => dir.clone(),
-            Directory::Below(dir) => dir.join(name),
-            Directory::Default => {
-                let Seeds { range, shard, listed } = &self.seeds;
+            ResultsDirectory::At(dir) => dir.clone(),
+            ResultsDirectory::SubdirectoryOf(dir) => dir.join(name),
+            ResultsDirectory::Default => {
+                let SeedSet { range, shard, explicit_seeds: listed } = &self.seeds;
                 let mut dir_name = format!("{name}-{}-{}", range.start, range.end);
-                if shard.of > 1 {
-                    dir_name.push_str(&format!("-{}of{}", shard.number, shard.of));
+                if shard.shard_count > 1 {
+                    dir_name.push_str(&format!("-{}of{}", shard.number, shard.shard_count));
                 }
-                let mut options = self.loaded.spec.shell_arguments();
+                let mut options = self.loaded_spec.spec.shell_arguments();
                 options.extend(listed.iter().map(|listed| format!("{listed:?}")));
                 if !options.is_empty() {
                     dir_name.push_str(&format!("-{}", short_hash(options.as_bytes())));
@@ -153,18 +168,18 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    fn note_resumed(&self, path: &Path, lines: &Lines) {
+    fn print_resume_note(&self, path: &Path, lines: &LinesBySeed) {
         if lines.is_empty() {
             return;
         }
         let total = self.seeds.count();
-        self.session.note(&format!(
+        self.session.emit_diagnostic(&format!(
             "{}: {} of {total} seeds are there already\n",
             path.display(),
             lines.len()
         ));
-        if has_programs(&self.loaded.scenario) {
-            self.session.note(
+        if has_external_programs(&self.loaded_spec.scenario) {
+            self.session.emit_diagnostic(
                 "  if a library or module that the programs use has changed since then, delete \
                  that directory\n",
             );
@@ -173,20 +188,22 @@ impl<'a> Sweep<'a> {
 
     /// Rejects incomplete results from a different build. The error suggests commands for
     /// continuing.
-    fn require_complete(&self, dir: &Path, lines: &Lines) -> Result<(), Error> {
-        let Seeds { range, shard, .. } = &self.seeds;
-        let mut all = std::iter::successors(self.seeds.next(0), |seed| self.seeds.next(seed + 1));
+    fn require_all_results(&self, dir: &Path, lines: &LinesBySeed) -> Result<(), Error> {
+        let SeedSet { range, shard, .. } = &self.seeds;
+        let mut all = std::iter::successors(self.seeds.first_at_or_after(0), |seed| {
+            self.seeds.first_at_or_after(seed + 1)
+        });
         let Some(first) = all.find(|seed| !lines.contains_key(seed)) else { return Ok(()) };
         let program = self.session.registry.program();
-        let name_or_path = quoted(&self.loaded.spec.scenario);
+        let name_or_path = shell_quote(&self.loaded_spec.spec.scenario);
         let dir_text = dir.display().to_string();
         let [from, merged, rest] =
-            ["", "-merged", "-rest"].map(|end| quoted(&(dir_text.clone() + end)));
-        let mut arguments = self.loaded.spec.shell_arguments();
-        if shard.of > 1 {
+            ["", "-merged", "-rest"].map(|end| shell_quote(&(dir_text.clone() + end)));
+        let mut arguments = self.loaded_spec.spec.shell_arguments();
+        if shard.shard_count > 1 {
             arguments.push_str(&format!(" --shard {shard}"));
         }
-        Err(Error::data(format!(
+        Err(Error::invalid_data(format!(
             "{dir_text}: contains {} of {} seeds from another build of this program, which cannot \
              be mixed with new results\n  to summarise them:           {program} merge {from} \
              --out {merged}\n  to run the remaining seeds:  {program} sweep {name_or_path} --seeds \
@@ -202,14 +219,14 @@ impl<'a> Sweep<'a> {
 pub struct OpenSweep<'a> {
     sweep: &'a Sweep<'a>,
     /// The seeds that already had results when the directory was opened.
-    stored: BTreeSet<u64>,
-    state: Arc<Mutex<State>>,
+    stored_seeds: BTreeSet<u64>,
+    state: Arc<Mutex<SweepState>>,
 }
 
 impl OpenSweep<'_> {
     /// The number of seeds that remain to be run.
-    pub fn pending(&self) -> u64 {
-        self.sweep.seeds.count() - self.stored.len() as u64
+    pub fn pending_seed_count(&self) -> u64 {
+        self.sweep.seeds.count() - self.stored_seeds.len() as u64
     }
 
     /// Returns a handle for collecting the result after [`OpenSweep::run`], or for ending the sweep
@@ -225,35 +242,36 @@ impl OpenSweep<'_> {
     /// sweep, it sets a flag that `stop` reads.
     pub fn run(
         self,
-        stop: Stop<'_>,
-        observer: impl FnMut(Event<'_>) + Send + 'static,
+        stop: ShouldStopFn<'_>,
+        observer: impl FnMut(SweepEvent<'_>) + Send + 'static,
     ) -> Result<(), Error> {
-        let Sweep { session, config, loaded, seeds } = self.sweep;
-        locked(&self.state).observe(Box::new(observer));
-        let budget = Duration::from_secs(loaded.scenario.ci.seconds);
+        let Sweep { session, config, loaded_spec, seeds } = self.sweep;
+        lock_ignoring_poison(&self.state).set_observer(Box::new(observer));
+        let budget = Duration::from_secs(loaded_spec.scenario.ci.seconds);
         let deadline = config.time_limited.then(|| Instant::now() + budget);
-        let runner = Runner::new(session, loaded, seeds.clone(), self.stored, deadline);
+        let runner =
+            SeedRunner::new(session, loaded_spec, seeds.clone(), self.stored_seeds, deadline);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         runner.run(&config.workers, &stop_workers, &mut |result| {
-            let mut state = locked(&self.state);
-            state.add(&result)?;
-            is_over.store(state.is_over(), Ordering::SeqCst);
+            let mut state = lock_ignoring_poison(&self.state);
+            state.record_result(&result)?;
+            is_over.store(state.rejects_results(), Ordering::SeqCst);
             Ok(())
         })?;
-        if stop() { Ok(()) } else { locked(&self.state).complete() }
+        if stop() { Ok(()) } else { lock_ignoring_poison(&self.state).finalize_results() }
     }
 }
 
 /// Shares the state of an [`OpenSweep`], and the lock on its directory, with another thread.
 #[derive(Clone)]
-pub struct SweepHandle(Arc<Mutex<State>>);
+pub struct SweepHandle(Arc<Mutex<SweepState>>);
 
 impl SweepHandle {
     /// Returns the result of the seeds that have finished. Seeds that finish later are dropped.
     /// `aborted` is the exit code of the error that ended the sweep early, if any. An incomplete
     /// sweep never passes: without such a code, it counts as interrupted.
     pub fn finish(&self, aborted: Option<i32>) -> SweepResult {
-        locked(&self.0).close(aborted)
+        lock_ignoring_poison(&self.0).close(aborted)
     }
 }

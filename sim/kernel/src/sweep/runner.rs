@@ -13,24 +13,24 @@ use host::unit::Size;
 use seed::outcome::Verdict;
 
 use super::rerun;
-use super::schedule::{CHUNK, Schedule, Task};
+use super::schedule::{SEEDS_PER_WORKER, ScheduledRun, SeedSchedule};
 use super::spec::LoadedSpec;
-use super::worker::{self, Request};
+use super::worker::{self, SeedRequest};
 use crate::error::Error;
-use crate::external_programs::has_programs;
-use crate::parallel::{Stop, locked};
+use crate::external_programs::has_external_programs;
+use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
 use crate::result::SeedResult;
-use crate::seeds::Seeds;
+use crate::seeds::SeedSet;
 use crate::session::Session;
 use crate::worker::{
-    LaunchConfig, SeedResponse, TaskSource, WorkerMessage, WorkerPool, WorkerProcess,
+    SeedResponse, TaskSource, WorkerLaunchConfig, WorkerMessage, WorkerPool, WorkerProcess,
 };
 
 /// The default wall time limits of a seed, without and with external programs. The second is long
 /// because a real cluster can take minutes per seed on a slow machine, and the tracer itself
 /// detects a program that spins.
 const SEED_TIMEOUT: Duration = Duration::from_secs(60);
-const PROGRAM_TIMEOUT: Duration = Duration::from_secs(3_600);
+const PROGRAM_SEED_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Where seeds run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,22 +50,27 @@ pub enum Isolation {
 /// The concurrency, isolation and resource limits for running seeds.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Workers {
+pub struct WorkerConfig {
     /// The number of seeds that run concurrently. The default is one per CPU.
     pub jobs: usize,
     /// Whether seeds run on threads or in processes.
     pub isolation: Isolation,
     /// The memory limit of a worker process. The default is 4 GiB.
-    pub memory: Size,
+    pub memory_limit: Size,
     /// The wall time limit of a seed in a worker process. The default is 60 s, or 1 h if the
     /// scenario runs external programs.
     pub seed_timeout: Option<Duration>,
 }
 
-impl Default for Workers {
-    fn default() -> Workers {
-        let jobs = crate::parallel::jobs(None);
-        Workers { jobs, isolation: Isolation::Threads, memory: Size(4 << 30), seed_timeout: None }
+impl Default for WorkerConfig {
+    fn default() -> WorkerConfig {
+        let jobs = crate::parallel::jobs_or_cpu_count(None);
+        WorkerConfig {
+            jobs,
+            isolation: Isolation::Threads,
+            memory_limit: Size(4 << 30),
+            seed_timeout: None,
+        }
     }
 }
 
@@ -75,50 +80,50 @@ impl Default for Workers {
 #[non_exhaustive]
 pub struct PeakUsage {
     /// The wall time of the longest run.
-    pub wall: Duration,
+    pub wall_time: Duration,
     /// The peak resident memory of a worker process, in bytes.
-    pub memory: u64,
+    pub resident_bytes: u64,
 }
 
 /// Runs the remaining seeds of a scenario.
-pub struct Runner<'a> {
+pub struct SeedRunner<'a> {
     session: &'a Session,
-    loaded: &'a LoadedSpec,
-    schedule: Mutex<Schedule<Box<SeedResult>>>,
+    loaded_spec: &'a LoadedSpec,
+    schedule: Mutex<SeedSchedule<Box<SeedResult>>>,
     deadline: Option<Instant>,
     peak_usage: Mutex<PeakUsage>,
 }
 
-impl<'a> Runner<'a> {
+impl<'a> SeedRunner<'a> {
     /// Creates a runner for all `seeds` that are not in `done`. After `deadline`, only second runs
     /// are started.
     pub fn new(
         session: &'a Session,
-        loaded: &'a LoadedSpec,
-        seeds: Seeds,
+        loaded_spec: &'a LoadedSpec,
+        seeds: SeedSet,
         done: BTreeSet<u64>,
         deadline: Option<Instant>,
-    ) -> Runner<'a> {
-        let schedule = Mutex::new(Schedule::new(seeds, done));
-        Runner { session, loaded, schedule, deadline, peak_usage: Mutex::default() }
+    ) -> SeedRunner<'a> {
+        let schedule = Mutex::new(SeedSchedule::new(seeds, done));
+        SeedRunner { session, loaded_spec, schedule, deadline, peak_usage: Mutex::default() }
     }
 
     /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all workers.
     pub fn run(
         &self,
-        workers: &Workers,
-        stop: Stop<'_>,
+        workers: &WorkerConfig,
+        stop: ShouldStopFn<'_>,
         finished: &mut dyn FnMut(SeedResult) -> Result<(), Error>,
     ) -> Result<PeakUsage, Error> {
         let failed = AtomicBool::new(false);
-        let stop = &|| stop() || failed.load(Ordering::SeqCst);
+        let should_stop = &|| stop() || failed.load(Ordering::SeqCst);
         let mut first_error = None;
         let mut receive = |message| {
-            let _guard = SetOnPanic(&failed);
+            let _guard = StopOnPanic(&failed);
             let error = match message {
                 WorkerMessage::Result(result) => finished(result).err(),
                 WorkerMessage::Fatal(error) => Some(error),
-                WorkerMessage::Note(note) => return self.session.note(&note),
+                WorkerMessage::Diagnostic(note) => return self.session.emit_diagnostic(&note),
             };
             if let Some(error) = error {
                 first_error.get_or_insert(error);
@@ -126,23 +131,30 @@ impl<'a> Runner<'a> {
             }
         };
         match workers.isolation {
-            Isolation::Threads => self.run_on_threads(workers.jobs, stop, &mut receive),
+            Isolation::Threads => self.run_on_threads(workers.jobs, should_stop, &mut receive),
             Isolation::Processes => {
-                WorkerPool { launch: self.launch_config(workers), jobs: workers.jobs, stop }
-                    .run(self, &mut receive);
+                WorkerPool {
+                    launch_config: self.launch_config(workers),
+                    jobs: workers.jobs,
+                    should_stop,
+                }
+                .run(self, &mut receive);
             }
         }
-        first_error.map_or(Ok(*locked(&self.peak_usage)), Err)
+        first_error.map_or(Ok(*lock_ignoring_poison(&self.peak_usage)), Err)
     }
 
-    fn launch_config(&self, workers: &Workers) -> LaunchConfig {
-        let default_timeout =
-            if has_programs(&self.loaded.scenario) { PROGRAM_TIMEOUT } else { SEED_TIMEOUT };
-        let arguments = worker::arguments(&self.loaded.spec, workers.memory);
-        LaunchConfig::new(
+    fn launch_config(&self, workers: &WorkerConfig) -> WorkerLaunchConfig {
+        let default_timeout = if has_external_programs(&self.loaded_spec.scenario) {
+            PROGRAM_SEED_TIMEOUT
+        } else {
+            SEED_TIMEOUT
+        };
+        let arguments = worker::worker_arguments(&self.loaded_spec.spec, workers.memory_limit);
+        WorkerLaunchConfig::new(
             self.session,
             arguments,
-            self.loaded.inputs_hash(),
+            self.loaded_spec.inputs_hash(),
             workers.seed_timeout.unwrap_or(default_timeout),
         )
     }
@@ -150,7 +162,7 @@ impl<'a> Runner<'a> {
     fn run_on_threads(
         &self,
         jobs: usize,
-        stop: Stop<'_>,
+        stop: ShouldStopFn<'_>,
         receive: &mut dyn FnMut(WorkerMessage<SeedResult>),
     ) {
         let (messages, received) = channel();
@@ -161,10 +173,10 @@ impl<'a> Runner<'a> {
                     while !stop()
                         && let Some(task) = self.next_task(Some(number))
                     {
-                        let Request { seed, is_rerun: again } = request(&task);
-                        self.finish(
+                        let SeedRequest { seed, is_rerun: again } = request_for_task(&task);
+                        self.report_or_rerun(
                             &task,
-                            self.loaded.run(self.session, seed, again),
+                            self.loaded_spec.run_seed(self.session, seed, again),
                             number,
                             &messages,
                         );
@@ -178,11 +190,11 @@ impl<'a> Runner<'a> {
 
     fn next_task(&self, worker: Option<u64>) -> Option<SeedTask> {
         let is_past_deadline = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        locked(&self.schedule).next(worker, is_past_deadline)
+        lock_ignoring_poison(&self.schedule).next_task(worker, is_past_deadline)
     }
 
     /// Reports a task's result, or schedules a second run if the seed needs one.
-    fn finish(
+    fn report_or_rerun(
         &self,
         task: &SeedTask,
         run: SeedResult,
@@ -190,11 +202,17 @@ impl<'a> Runner<'a> {
         messages: &Sender<WorkerMessage<SeedResult>>,
     ) {
         let result = match task {
-            Task::First(seed) if rerun::is_needed(&run) => {
-                return locked(&self.schedule).schedule_rerun(*seed, Box::new(run), worker);
+            ScheduledRun::First(seed) if rerun::needs_rerun(&run) => {
+                return lock_ignoring_poison(&self.schedule).schedule_rerun(
+                    *seed,
+                    Box::new(run),
+                    worker,
+                );
             }
-            Task::First(_) => run,
-            Task::Rerun(pending) => rerun::compare(SeedResult::clone(&pending.first), &run),
+            ScheduledRun::First(_) => run,
+            ScheduledRun::Rerun(pending) => {
+                rerun::merge_with_rerun(SeedResult::clone(&pending.first_result), &run)
+            }
         };
         let _ = messages.send(WorkerMessage::Result(result));
     }
@@ -202,76 +220,78 @@ impl<'a> Runner<'a> {
 
 /// Sets the stop flag if the caller's callback panics. Unwinding joins the worker threads, so they
 /// must stop.
-struct SetOnPanic<'a>(&'a AtomicBool);
+struct StopOnPanic<'a>(&'a AtomicBool);
 
-impl Drop for SetOnPanic<'_> {
+impl Drop for StopOnPanic<'_> {
     fn drop(&mut self) {
         self.0.fetch_or(std::thread::panicking(), Ordering::SeqCst);
     }
 }
 
-type SeedTask = Task<Box<SeedResult>>;
+type SeedTask = ScheduledRun<Box<SeedResult>>;
 
-fn request(task: &SeedTask) -> Request {
+fn request_for_task(task: &SeedTask) -> SeedRequest {
     match task {
-        Task::First(seed) => Request { seed: *seed, is_rerun: false },
-        Task::Rerun(pending) => Request { seed: pending.seed, is_rerun: true },
+        ScheduledRun::First(seed) => SeedRequest { seed: *seed, is_rerun: false },
+        ScheduledRun::Rerun(pending) => SeedRequest { seed: pending.seed, is_rerun: true },
     }
 }
 
-impl TaskSource for Runner<'_> {
+impl TaskSource for SeedRunner<'_> {
     type Task = SeedTask;
     type Result = SeedResult;
-    const SEEDS_PER_WORKER_MAX: u32 = CHUNK;
+    const SEEDS_PER_WORKER_MAX: u32 = SEEDS_PER_WORKER;
 
     fn next(&self, worker: &mut Option<WorkerProcess>) -> Option<SeedTask> {
         let number = worker.as_ref().map(|w| w.id);
         let task = self.next_task(number)?;
-        if matches!(&task, Task::Rerun(pending) if number == Some(pending.first_worker)) {
+        if matches!(&task, ScheduledRun::Rerun(pending) if number == Some(pending.first_worker)) {
             *worker = None;
         }
         Some(task)
     }
 
     fn seeds(&self, task: &SeedTask) -> Range<u64> {
-        let seed = request(task).seed;
+        let seed = request_for_task(task).seed;
         seed..seed + 1
     }
 
-    fn request(&self, task: &SeedTask, _: &Range<u64>) -> String {
-        request(task).line()
+    fn request_line(&self, task: &SeedTask, _: &Range<u64>) -> String {
+        request_for_task(task).to_line()
     }
 
-    fn name(&self, _: &SeedTask, seed: u64) -> String {
+    fn seed_label(&self, _: &SeedTask, seed: u64) -> String {
         format!("seed {seed}")
     }
 
     fn handle_response(
         &self,
         task: &SeedTask,
-        SeedResponse { seed, worker, wall, response }: SeedResponse<'_>,
+        SeedResponse { seed, worker, wall_time, line_or_failure }: SeedResponse<'_>,
         messages: &Sender<WorkerMessage<SeedResult>>,
     ) -> Result<(), Error> {
-        let run = match response {
+        let run = match line_or_failure {
             Ok(text) => {
-                let mut usage = locked(&self.peak_usage);
-                usage.wall = usage.wall.max(wall);
-                usage.memory = usage.memory.max(worker.peak_memory());
+                let mut usage = lock_ignoring_poison(&self.peak_usage);
+                usage.wall_time = usage.wall_time.max(wall_time);
+                usage.resident_bytes = usage.resident_bytes.max(worker.peak_resident_bytes());
                 drop(usage);
                 let unreadable = |why| {
-                    Error::data(format!("seed {seed}: invalid response from the worker: {why}"))
+                    Error::invalid_data(format!(
+                        "seed {seed}: invalid response from the worker: {why}"
+                    ))
                 };
                 SeedResult::parse(&text).map_err(unreadable)?
             }
             Err((class, why)) => SeedResult::not_run(
-                &self.loaded.scenario.name,
+                &self.loaded_spec.scenario.name,
                 seed,
                 Verdict::Fail,
                 Some(class),
                 &why,
             ),
         };
-        self.finish(task, run, worker.id, messages);
+        self.report_or_rerun(task, run, worker.id, messages);
         Ok(())
     }
 }

@@ -4,20 +4,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use host::text::quoted;
-use seed::check::Property;
+use host::text::shell_quote;
+use seed::check::PropertyKind;
 use seed::history::Trace;
-use seed::outcome::{Examined, FaultTally, Verdict};
+use seed::outcome::{FaultTally, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::coverage;
 use crate::branch::{self, Branch};
-use crate::changes::{Changes, split_setting};
+use crate::changes::{RunOverrides, split_setting};
 use crate::error::Error;
 use crate::hash::inputs_hash;
-use crate::result::{BranchResult, BranchTotals, SeedResult, Sometimes};
-use crate::session::{Session, require_known};
+use crate::result::{BranchResult, BranchTotals, SeedResult, SometimesCount};
+use crate::session::{Session, require_known_name};
 
 /// A scenario, and how each of its seeds is run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,13 +26,13 @@ pub struct RunSpec {
     /// A scenario's name, or a path that ends in `.toml`.
     pub scenario: String,
     /// Overrides such as settings and injected bugs.
-    pub changes: Changes,
+    pub changes: RunOverrides,
     /// A `sometimes` check and a number of branches. A seed that reaches the check is run that many
     /// more times, with different randomness from that point on. The first branch that fails
     /// determines the seed's verdict.
     pub branch_at: Option<(String, u64)>,
     /// Whether to count the states in which faults hit nodes.
-    pub coverage: bool,
+    pub track_coverage: bool,
 }
 
 impl RunSpec {
@@ -42,23 +42,23 @@ impl RunSpec {
     }
 
     /// Encodes everything except the scenario as arguments of `sweep`.
-    pub(crate) fn arguments(&self) -> Vec<String> {
-        let mut arguments = self.changes.arguments();
+    pub(crate) fn to_arguments(&self) -> Vec<String> {
+        let mut arguments = self.changes.to_arguments();
         if let Some((check, branches)) = &self.branch_at {
             arguments.extend(
                 ["--branch-at", check, "--branches", &branches.to_string()].map(str::to_string),
             );
         }
-        arguments.extend(self.coverage.then(|| "--coverage".to_string()));
+        arguments.extend(self.track_coverage.then(|| "--coverage".to_string()));
         arguments
     }
 
     /// Returns the shell-quoted arguments, each preceded by a space.
     pub(crate) fn shell_arguments(&self) -> String {
-        self.arguments().iter().map(|argument| format!(" {}", quoted(argument))).collect()
+        self.to_arguments().iter().map(|argument| format!(" {}", shell_quote(argument))).collect()
     }
 
-    /// The inverse of [`RunSpec::arguments`].
+    /// The inverse of [`RunSpec::to_arguments`].
     pub(crate) fn from_arguments(scenario: &str, arguments: &[String]) -> Option<RunSpec> {
         let mut spec = RunSpec::new(scenario);
         let changes = &mut spec.changes;
@@ -66,17 +66,17 @@ impl RunSpec {
         while let Some(flag) = arguments.next() {
             let mut value = || arguments.next().cloned();
             match flag.as_str() {
-                "--set" => changes.sets.push(split_setting(&value()?)?),
-                "--plan" => changes.plan = Some(value()?.into()),
-                "--faults-only" => changes.faults_only = true,
-                "--plant" => changes.plants.push(value()?),
-                "--mute" => changes.mute.push(value()?),
+                "--set" => changes.settings.push(split_setting(&value()?)?),
+                "--plan" => changes.plan_path = Some(value()?.into()),
+                "--faults-only" => changes.plan_faults_only = true,
+                "--plant" => changes.injected_bugs.push(value()?),
+                "--mute" => changes.muted_checks.push(value()?),
                 // The first release stored `--weave`.
                 "--interleaving" | "--weave" => changes.interleaving = value()?.parse().ok()?,
                 "--branch" => changes.branch = Some(Branch::parse(&value()?).ok()?),
                 "--branch-at" => spec.branch_at = Some((value()?, 0)),
                 "--branches" => spec.branch_at.as_mut()?.1 = value()?.parse().ok()?,
-                "--coverage" => spec.coverage = true,
+                "--coverage" => spec.track_coverage = true,
                 _ => return None,
             }
         }
@@ -93,17 +93,20 @@ pub(crate) struct LoadedSpec {
 
 impl LoadedSpec {
     pub fn new(session: &Session, spec: RunSpec) -> Result<LoadedSpec, Error> {
-        let scenario = session.scenario(&spec.scenario, &spec.changes.sets)?;
+        let scenario = session.load_scenario(&spec.scenario, &spec.changes.settings)?;
         // Coverage is computed from the lines of a short trace.
-        let trace = if spec.coverage { Trace::Short } else { Trace::Off };
-        let options = session.options(&scenario, Some(0), &spec.changes, trace)?;
+        let trace = if spec.track_coverage { Trace::Short } else { Trace::Off };
+        let options = session.run_options(&scenario, Some(0), &spec.changes, trace)?;
         if let Some((check, _)) = &spec.branch_at {
             let is_sometimes = |word: &str| {
-                session.registry.check(word).is_some_and(|known| known.claim == Property::Sometimes)
+                session
+                    .registry
+                    .check(word)
+                    .is_some_and(|known| known.claim == PropertyKind::Sometimes)
             };
             let sometimes_checks =
                 scenario.checks.iter().map(|c| c.word.as_str()).filter(|w| is_sometimes(w));
-            require_known(
+            require_known_name(
                 check,
                 sometimes_checks,
                 &format!("{} has no `sometimes` check", scenario.name),
@@ -119,10 +122,10 @@ impl LoadedSpec {
     }
 
     /// Runs a seed and its branches in this process. A `perturbed` run uses different hash keys.
-    pub fn run(&self, session: &Session, seed: u64, perturbed: bool) -> SeedResult {
+    pub fn run_seed(&self, session: &Session, seed: u64, perturbed: bool) -> SeedResult {
         let options = Options { seed, perturbed, ..self.options.clone() };
         let (run, branches) =
-            match branch::explore_examined(&self.scenario, session.registry, &options) {
+            match branch::explore_with_evidence(&self.scenario, session.registry, &options) {
                 Ok(explored) => explored,
                 Err(why) => {
                     return SeedResult::not_run(
@@ -135,11 +138,11 @@ impl LoadedSpec {
                 }
             };
         let mut result = SeedResult::of(&run);
-        if self.spec.coverage {
-            result.coverage = Some(coverage::pairs(&run.outcome).into_keys().collect());
+        if self.spec.track_coverage {
+            result.coverage = Some(coverage::state_fault_pairs(&run.outcome).into_keys().collect());
         }
         if self.spec.branch_at.is_some() {
-            add_branches(&mut result, &branches);
+            record_branch_results(&mut result, &branches);
         }
         result
     }
@@ -147,14 +150,14 @@ impl LoadedSpec {
 
 /// Records the branches in a seed's result. The first branch that failed determines the seed's
 /// verdict.
-fn add_branches(result: &mut SeedResult, branches: &[(Branch, Examined)]) {
-    let to_result = |(branch, run): &(Branch, Examined)| BranchResult {
+fn record_branch_results(result: &mut SeedResult, branches: &[(Branch, OutcomeWithEvidence)]) {
+    let to_result = |(branch, run): &(Branch, OutcomeWithEvidence)| BranchResult {
         branch: branch.to_string(),
         verdict: run.outcome.verdict,
         digest: run.outcome.digest.clone(),
     };
     result.branches = Some(branches.iter().map(to_result).collect());
-    result.branched = (!branches.is_empty()).then(|| totals(branches));
+    result.branched = (!branches.is_empty()).then(|| sum_branch_totals(branches));
     let failed = branches.iter().filter(|(_, run)| run.outcome.failed());
     let Some((branch, run)) = failed.min_by_key(|(_, run)| run.outcome.class.is_none()) else {
         return;
@@ -165,11 +168,11 @@ fn add_branches(result: &mut SeedResult, branches: &[(Branch, Examined)]) {
     result.violations = run.outcome.violations.clone();
     let details = result.details.get_or_insert_default();
     details.undecided = run.outcome.undecided.clone();
-    details.mistake = run.evidence.mistake.clone();
-    details.operations = run.evidence.operations.clone();
+    details.mistake = run.evidence.test_mistake.clone();
+    details.operations = run.evidence.violation_operations.clone();
 }
 
-fn totals(branches: &[(Branch, Examined)]) -> BranchTotals {
+fn sum_branch_totals(branches: &[(Branch, OutcomeWithEvidence)]) -> BranchTotals {
     let mut faults: BTreeMap<&str, FaultTally> = BTreeMap::new();
     let mut sometimes: BTreeMap<&str, u64> = BTreeMap::new();
     for (_, run) in branches {
@@ -184,7 +187,7 @@ fn totals(branches: &[(Branch, Examined)]) -> BranchTotals {
             *sometimes.entry(name).or_default() += count;
         }
     }
-    let reached = |(name, count): (&str, u64)| Sometimes { name: name.to_string(), count };
+    let reached = |(name, count): (&str, u64)| SometimesCount { name: name.to_string(), count };
     BranchTotals {
         faults: faults.into_values().collect(),
         sometimes: sometimes.into_iter().map(reached).collect(),
@@ -199,19 +202,19 @@ mod tests {
     fn arguments_round_trip() {
         let spec = RunSpec {
             scenario: "a/b.toml".to_string(),
-            changes: Changes {
-                sets: vec![("heartbeat".into(), "a=b c".into())],
-                plan: Some("plan.toml".into()),
-                faults_only: true,
-                plants: vec!["vote_before_fsync".into(), "--set".into()],
-                mute: vec!["converged".into()],
+            changes: RunOverrides {
+                settings: vec![("heartbeat".into(), "a=b c".into())],
+                plan_path: Some("plan.toml".into()),
+                plan_faults_only: true,
+                injected_bugs: vec!["vote_before_fsync".into(), "--set".into()],
+                muted_checks: vec!["converged".into()],
                 interleaving: 3,
                 branch: Some(Branch::parse("1500ms:2").unwrap()),
             },
             branch_at: Some(("leader_changed".into(), 4)),
-            coverage: true,
+            track_coverage: true,
         };
-        assert_eq!(RunSpec::from_arguments("a/b.toml", &spec.arguments()), Some(spec));
+        assert_eq!(RunSpec::from_arguments("a/b.toml", &spec.to_arguments()), Some(spec));
         let parse = |words: &[&str]| {
             RunSpec::from_arguments("s", &words.iter().map(ToString::to_string).collect::<Vec<_>>())
         };

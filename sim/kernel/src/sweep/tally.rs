@@ -1,9 +1,9 @@
 //! Aggregates the results of many seeds. New and stored results are treated the same, so a resumed
 //! sweep has the same summary as an uninterrupted one.
 //!
-//! An `unknown` or `vacuous` seed is neither a pass nor a failure, but too many of either fail the
+//! An `unknown_verdicts` or `vacuous` seed is neither a pass nor a failure, but too many of either fail the
 //! sweep (exit code 6). The upper bound on the failure rate counts only passes. A seed with a
-//! mistake in the test is a failure. So is a seed that could not be run at all, which is `unknown`
+//! mistake in the test is a failure. So is a seed that could not be run at all, which is `unknown_verdicts`
 //! and has no digest.
 //!
 //! For a scenario with `[shows]`, the required fraction of seeds must show the symptoms; a single
@@ -14,15 +14,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host::statistics::quantile;
 use host::unit::Ratio;
-use seed::outcome::{Class, Verdict, exit};
+use seed::outcome::{FailureClass, Verdict, exit};
 use seed::scenario::Scenario;
 
-use super::coverage::Coverage;
-use super::kind::{Kind, signature};
-use super::reworded::former_text;
-use crate::error::worst;
-use crate::result::{Checked, SeedResult};
-use crate::text::clipped;
+use super::coverage::FaultCoverage;
+use super::kind::{FailureKindKey, violation_signature};
+use super::reworded::previous_release_text;
+use crate::error::worst_exit_code;
+use crate::result::{CheckedItemCount, SeedResult};
+use crate::text::truncate_with_ellipsis;
 
 /// The maximum number of failing seeds that are listed individually.
 const LISTED_FAILURES_MAX: usize = 50;
@@ -38,16 +38,16 @@ const LISTED_SEEDS_MAX: usize = 5;
 /// The fractions of seeds that may be inconclusive without failing the sweep.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Tolerance {
-    /// The fraction of seeds that may be `unknown`. The default is 1%.
+pub struct InconclusiveTolerance {
+    /// The fraction of seeds that may be `unknown_verdicts`. The default is 1%.
     pub unknown_max: Ratio,
     /// The fraction of seeds that may be `vacuous`, rounded up to a whole seed. The default is 10%.
     pub vacuous_max: Ratio,
 }
 
-impl Default for Tolerance {
-    fn default() -> Tolerance {
-        Tolerance { unknown_max: Ratio(10_000), vacuous_max: Ratio(100_000) }
+impl Default for InconclusiveTolerance {
+    fn default() -> InconclusiveTolerance {
+        InconclusiveTolerance { unknown_max: Ratio(10_000), vacuous_max: Ratio(100_000) }
     }
 }
 
@@ -63,7 +63,7 @@ pub struct FailedSeed {
     pub check: String,
     /// The reason for the failure, if rerunning the seed would not show it: the seed is flaky,
     /// could not run, or killed its worker.
-    pub text: Option<String>,
+    pub reason: Option<String>,
     /// The branch of the seed that failed; `None` if the seed itself did.
     pub branch: Option<String>,
 }
@@ -72,7 +72,7 @@ impl FailedSeed {
     /// Returns whether rerunning the seed shows a violation, as opposed to a mistake in the test or
     /// a dead worker.
     pub fn has_timeline(&self) -> bool {
-        self.text.is_none() && Class::ALL.iter().any(|class| class.word() == self.class)
+        self.reason.is_none() && FailureClass::ALL.iter().any(|class| class.word() == self.class)
     }
 }
 
@@ -81,7 +81,7 @@ impl FailedSeed {
 #[non_exhaustive]
 pub struct CheckFailures {
     /// The number of seeds.
-    pub seeds: u64,
+    pub seed_count: u64,
     /// The first few failures.
     pub examples: Vec<FailureExample>,
 }
@@ -91,32 +91,32 @@ pub struct CheckFailures {
 #[non_exhaustive]
 pub struct FailureExample {
     /// The seed.
-    pub failed: FailedSeed,
+    pub failed_seed: FailedSeed,
     /// The virtual time of the violation.
     pub at_ns: u64,
     /// The reason for the failure, truncated if it is long.
-    pub text: String,
+    pub reason: String,
 }
 
-/// The seeds whose failures have the same [`Kind`].
+/// The seeds whose failures have the same [`FailureKindKey`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct KindFailures {
+pub struct FailuresOfKind {
     /// All seeds that failed in this way.
     pub seeds: Vec<u64>,
     /// The first such failure.
-    pub first: FailureExample,
+    pub first_example: FailureExample,
     exit_code: i32,
 }
 
 /// How often a `sometimes` check was reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ReachCounts {
+pub struct SometimesCounts {
     /// The total number of times, over all seeds.
-    pub count: u64,
+    pub times_reached: u64,
     /// The number of seeds that reached the check.
-    pub seeds: u64,
+    pub seed_count: u64,
 }
 
 /// The totals for one kind of fault: faults planned, faults fired, and their effects.
@@ -133,32 +133,32 @@ pub struct MetricSummary<'a> {
     /// The name of the unit in JSON output.
     pub unit: &'a str,
     /// The number of seeds that have the metric.
-    pub seeds: usize,
+    pub seed_count: usize,
     /// For a count, the number of seeds in which it was at least 1. `None` for other units.
-    pub seeds_nonzero: Option<usize>,
+    pub nonzero_seed_count: Option<usize>,
 }
 
 /// Seeds that neither passed nor failed.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Inconclusive {
+pub struct InconclusiveSeeds {
     /// The number of seeds.
-    pub seeds: u64,
+    pub count: u64,
     /// The first few seeds.
-    pub first: Vec<u64>,
+    pub first_seeds: Vec<u64>,
     /// Why the first seed was inconclusive.
-    pub reason: Option<String>,
+    pub first_reason: Option<String>,
 }
 
-impl Inconclusive {
+impl InconclusiveSeeds {
     fn add(&mut self, run: &SeedResult) {
-        if self.seeds == 0 {
-            self.reason =
+        if self.count == 0 {
+            self.first_reason =
                 run.details.as_ref().and_then(|details| details.undecided.first().cloned());
         }
-        self.seeds += 1;
-        if self.first.len() < LISTED_SEEDS_MAX {
-            self.first.push(run.seed);
+        self.count += 1;
+        if self.first_seeds.len() < LISTED_SEEDS_MAX {
+            self.first_seeds.push(run.seed);
         }
     }
 }
@@ -166,92 +166,93 @@ impl Inconclusive {
 /// The totals over the seeds of a sweep.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Tally {
+pub struct SweepTally {
     /// The number of finished seeds.
-    pub seeds: u64,
+    pub seed_count: u64,
     /// The number of failed seeds.
-    pub failed: u64,
+    pub failed_count: u64,
     /// The number of seeds that showed the scenario's symptoms.
-    pub shown: u64,
+    pub symptoms_shown_count: u64,
     /// The first few seeds that did not show the scenario's symptoms.
-    pub not_shown: Vec<u64>,
+    pub seeds_without_symptoms: Vec<u64>,
     /// The number of seeds that tested nothing.
-    pub vacuous: u64,
+    pub vacuous_count: u64,
     /// The first few seeds that failed.
-    pub failures: Vec<FailedSeed>,
+    pub listed_failures: Vec<FailedSeed>,
     /// All failures, grouped by class and check.
-    pub by_check: BTreeMap<(String, String), CheckFailures>,
+    pub failures_by_check: BTreeMap<(String, String), CheckFailures>,
     /// All failures, grouped by kind.
-    pub kinds: BTreeMap<Kind, KindFailures>,
+    pub failures_by_kind: BTreeMap<FailureKindKey, FailuresOfKind>,
     /// The known kinds of failure.
-    pub known: BTreeSet<Kind>,
-    /// Whether only failures that are not in `known` fail the sweep.
-    pub new_only: bool,
+    pub known_failure_kinds: BTreeSet<FailureKindKey>,
+    /// Whether only failures that are not in `known_failure_kinds` fail the sweep.
+    pub fail_on_new_only: bool,
     /// Whether the seeds are not a representative sample. If so, the failure rate and unreached
     /// checks are not evaluated.
-    pub partial: bool,
+    pub is_biased_sample: bool,
     /// The states in which faults hit nodes, if the runs report them.
-    pub coverage: Coverage,
+    pub coverage: FaultCoverage,
     /// The seeds for which a check could not reach a verdict.
-    pub unknown: Inconclusive,
+    pub unknown_verdicts: InconclusiveSeeds,
     /// The seeds that were vacuous because too little happened, rather than because of a mistake in
     /// the test.
-    pub low_activity: Inconclusive,
+    pub low_activity: InconclusiveSeeds,
     /// The first mistake in the test that a seed found.
-    pub mistake: Option<String>,
+    pub first_test_mistake: Option<String>,
     /// The amount of checking done by the passing seeds, as descriptions with their total counts.
-    pub checked: Vec<Checked>,
+    pub checked_totals: Vec<CheckedItemCount>,
     /// Whether the scenario is the fix of another one, and so may avoid its faults altogether.
-    pub is_fix: bool,
+    pub is_fix_scenario: bool,
     /// The number of seeds that were run twice.
-    pub reruns: u64,
+    pub rerun_count: u64,
     /// The number of seeds whose two runs differed.
-    pub flaky: u64,
+    pub flaky_count: u64,
     /// The number of branches that were run, and the number of seeds that were branched.
-    pub branches: (u64, u64),
+    pub branch_and_seed_counts: (u64, u64),
     /// Whether time ran out before all seeds had started.
-    pub cut_short: bool,
-    /// How often each `sometimes` check was reached, by name.
-    pub sometimes: BTreeMap<String, ReachCounts>,
+    pub ran_out_of_time: bool,
+    /// How often each `sometimes_counts` check was reached, by name.
+    pub sometimes_counts: BTreeMap<String, SometimesCounts>,
     /// The totals for each kind of fault, by name.
-    pub faults: BTreeMap<String, FaultCounts>,
+    pub fault_counts: BTreeMap<String, FaultCounts>,
     /// The number of planned faults that did nothing, by kind of fault and reason.
-    pub idle_faults: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The fractions of seeds that may be `unknown` or `vacuous`.
-    pub tolerance: Tolerance,
+    pub no_effect_faults: BTreeMap<String, BTreeMap<String, u64>>,
+    /// The fractions of seeds that may be `unknown_verdicts` or `vacuous_count`.
+    pub tolerance: InconclusiveTolerance,
     /// The number of shards of the sweep; 0 if it is not sharded.
-    shards: u64,
-    metrics: BTreeMap<String, (String, Vec<f64>)>,
+    shard_count: u64,
+    metric_samples: BTreeMap<String, (String, Vec<f64>)>,
 }
 
-impl Tally {
+impl SweepTally {
     /// Returns an empty tally for one of `shards` shards.
-    pub(super) fn of(shards: u64, tolerance: Tolerance) -> Tally {
-        Tally { tolerance, shards, ..Tally::default() }
+    pub(super) fn new(shards: u64, tolerance: InconclusiveTolerance) -> SweepTally {
+        SweepTally { tolerance, shard_count: shards, ..SweepTally::default() }
     }
 
     /// Adds the result of a seed.
     pub(super) fn add(&mut self, run: &SeedResult) {
-        self.seeds += 1;
-        self.shown += u64::from(run.verdict == Verdict::Shown);
-        if run.verdict != Verdict::Shown && self.not_shown.len() < LISTED_SEEDS_MAX {
-            self.not_shown.push(run.seed);
+        self.seed_count += 1;
+        self.symptoms_shown_count += u64::from(run.verdict == Verdict::Shown);
+        if run.verdict != Verdict::Shown && self.seeds_without_symptoms.len() < LISTED_SEEDS_MAX {
+            self.seeds_without_symptoms.push(run.seed);
         }
-        self.vacuous += u64::from(run.verdict == Verdict::Vacuous);
-        self.reruns += u64::from(run.again.is_some());
-        self.flaky += u64::from(run.verdict == Verdict::Flaky);
+        self.vacuous_count += u64::from(run.verdict == Verdict::Vacuous);
+        self.rerun_count += u64::from(run.again.is_some());
+        self.flaky_count += u64::from(run.verdict == Verdict::Flaky);
         let branches = run.branches.as_ref().map_or(0, Vec::len) as u64;
-        self.branches.0 += branches;
-        self.branches.1 += u64::from(branches > 0);
+        self.branch_and_seed_counts.0 += branches;
+        self.branch_and_seed_counts.1 += u64::from(branches > 0);
         self.add_verdict(run);
         self.coverage.add(run);
         for idle in run.details.iter().flat_map(|details| &details.idle) {
-            let reasons = self.idle_faults.entry(idle.kind.clone()).or_default();
+            let reasons = self.no_effect_faults.entry(idle.kind.clone()).or_default();
             *reasons.entry(idle.why.word().to_string()).or_default() += 1;
         }
         let branched = run.branched.iter();
         for fault in run.faults.iter().chain(branched.clone().flat_map(|totals| &totals.faults)) {
-            let [planned, fired, effects] = self.faults.entry(fault.kind.clone()).or_default();
+            let [planned, fired, effects] =
+                self.fault_counts.entry(fault.kind.clone()).or_default();
             *planned += fault.drawn;
             *fired += fault.fired;
             *effects += fault.effects;
@@ -261,73 +262,86 @@ impl Tally {
             *reached.entry(&check.name).or_default() += check.count;
         }
         for (name, count) in reached {
-            let sum = self.sometimes.entry(name.to_string()).or_default();
-            sum.count += count;
-            sum.seeds += u64::from(count > 0);
+            let sum = self.sometimes_counts.entry(name.to_string()).or_default();
+            sum.times_reached += count;
+            sum.seed_count += u64::from(count > 0);
         }
         for (name, value) in &run.measures {
             let first = || (run.units.get(name).cloned().unwrap_or_default(), Vec::new());
-            self.metrics.entry(name.clone()).or_insert_with(first).1.push(*value);
+            self.metric_samples.entry(name.clone()).or_insert_with(first).1.push(*value);
         }
     }
 
     fn add_verdict(&mut self, run: &SeedResult) {
         let code = run.exit_code();
-        let mistake = run.mistake().filter(|_| code == exit::VACUOUS);
-        let is_inconclusive = mistake.is_none() && run.ran();
+        let mistake = run.test_mistake().filter(|_| code == exit::VACUOUS);
+        let is_inconclusive = mistake.is_none() && run.has_run();
         if is_inconclusive && run.verdict == Verdict::Unknown {
-            self.unknown.add(run);
+            self.unknown_verdicts.add(run);
         } else if is_inconclusive && run.verdict == Verdict::Vacuous {
             self.low_activity.add(run);
         } else if code != exit::OK && run.verdict != Verdict::NotShown {
-            self.failed += 1;
-            self.mistake = self.mistake.take().or(mistake.map(|mistake| mistake.text.clone()));
+            self.failed_count += 1;
+            self.first_test_mistake =
+                self.first_test_mistake.take().or(mistake.map(|mistake| mistake.text.clone()));
             self.record_failure(run, failed_seed(run), code);
         } else {
             for checked in run.details.iter().flat_map(|details| &details.checked) {
-                match self.checked.iter_mut().find(|sum| sum.what == checked.what) {
+                match self.checked_totals.iter_mut().find(|sum| sum.what == checked.what) {
                     Some(sum) => sum.count += checked.count,
-                    None => self.checked.push(checked.clone()),
+                    None => self.checked_totals.push(checked.clone()),
                 }
             }
         }
     }
 
     /// The number of seeds that tested something and did not fail.
-    pub fn passed(&self) -> u64 {
-        self.seeds - self.failed - self.unknown.seeds - self.low_activity.seeds
+    pub fn passed_count(&self) -> u64 {
+        self.seed_count - self.failed_count - self.unknown_verdicts.count - self.low_activity.count
     }
 
-    fn record_failure(&mut self, run: &SeedResult, failed: FailedSeed, code: i32) {
+    fn record_failure(&mut self, run: &SeedResult, failed_seed: FailedSeed, code: i32) {
         let at_ns = run.violations.first().map_or(run.virtual_ns, |first| first.at_ns);
-        let text = clipped(failure_reason(run), EXAMPLE_CHARS_MAX);
-        let class = failed.class.clone();
-        let check = failed.check.clone();
-        let check_failures = self.by_check.entry((class.clone(), check.clone())).or_default();
-        let kind = Kind { scenario: run.scenario.clone(), class, check, place: signature(&text) };
-        let former = Kind { place: signature(&former_text(&kind.check, &text)), ..kind.clone() };
-        if self.known.contains(&former) {
-            self.known.insert(kind.clone());
+        let reason = truncate_with_ellipsis(failure_reason(run), EXAMPLE_CHARS_MAX);
+        let class = failed_seed.class.clone();
+        let check = failed_seed.check.clone();
+        let check_failures =
+            self.failures_by_check.entry((class.clone(), check.clone())).or_default();
+        let kind = FailureKindKey {
+            scenario: run.scenario.clone(),
+            class,
+            check,
+            place: violation_signature(&reason),
+        };
+        let former = FailureKindKey {
+            place: violation_signature(&previous_release_text(&kind.check, &reason)),
+            ..kind.clone()
+        };
+        if self.known_failure_kinds.contains(&former) {
+            self.known_failure_kinds.insert(kind.clone());
         }
-        if self.failures.len() < LISTED_FAILURES_MAX
-            && !(self.new_only && self.known.contains(&kind))
+        if self.listed_failures.len() < LISTED_FAILURES_MAX
+            && !(self.fail_on_new_only && self.known_failure_kinds.contains(&kind))
         {
-            self.failures.push(failed.clone());
+            self.listed_failures.push(failed_seed.clone());
         }
-        let seed = failed.seed;
-        let example = FailureExample { failed, at_ns, text };
-        check_failures.seeds += 1;
+        let seed = failed_seed.seed;
+        let example = FailureExample { failed_seed, at_ns, reason };
+        check_failures.seed_count += 1;
         if check_failures.examples.len() < EXAMPLES_MAX {
             check_failures.examples.push(example.clone());
         }
-        let kind_failures = KindFailures { seeds: Vec::new(), first: example, exit_code: code };
-        self.kinds.entry(kind).or_insert(kind_failures).seeds.push(seed);
+        let kind_failures =
+            FailuresOfKind { seeds: Vec::new(), first_example: example, exit_code: code };
+        self.failures_by_kind.entry(kind).or_insert(kind_failures).seeds.push(seed);
     }
 
-    /// Returns the exit codes of the failures, except those that `new_only` ignores.
+    /// Returns the exit codes of the failures, except those that `fail_on_new_only` ignores.
     fn failure_exit_codes(&self) -> impl Iterator<Item = i32> {
-        let is_counted = |kind: &Kind| !(self.new_only && self.known.contains(kind));
-        self.kinds
+        let is_counted = |kind: &FailureKindKey| {
+            !(self.fail_on_new_only && self.known_failure_kinds.contains(kind))
+        };
+        self.failures_by_kind
             .iter()
             .filter(move |(kind, _)| is_counted(kind))
             .map(|(_, failures)| failures.exit_code)
@@ -337,37 +351,45 @@ impl Tally {
     /// `[shows]`.
     pub fn symptoms_shown(&self, scenario: &Scenario) -> Option<bool> {
         let shows = scenario.shows.as_ref()?;
-        let shown = u128::from(self.shown);
+        let shown = u128::from(self.symptoms_shown_count);
         let required_ppm = u128::from(shows.share.0);
-        Some(shown * 1_000_000 >= required_ppm * u128::from(self.seeds - self.low_activity.seeds))
+        Some(
+            shown * 1_000_000
+                >= required_ppm * u128::from(self.seed_count - self.low_activity.count),
+        )
     }
 
     /// Returns the `sometimes` checks that no seed reached. Empty unless the sweep is a
     /// representative sample of at least `ci.seeds` seeds.
-    pub fn unreached(&self, scenario: &Scenario) -> Vec<&str> {
-        if self.partial || self.seeds < scenario.ci.seeds {
+    pub fn unreached_checks(&self, scenario: &Scenario) -> Vec<&str> {
+        if self.is_biased_sample || self.seed_count < scenario.ci.seeds {
             return Vec::new();
         }
-        self.sometimes.iter().filter(|(_, r)| r.count == 0).map(|(name, _)| name.as_str()).collect()
+        self.sometimes_counts
+            .iter()
+            .filter(|(_, r)| r.times_reached == 0)
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 
     /// Returns whether faults were planned but none had an effect in any seed. False for a fix, and
     /// unless the sweep is a representative sample of at least `ci.seeds` seeds.
     pub fn faults_had_no_effect(&self, scenario: &Scenario) -> bool {
-        let sum = |i: usize| self.faults.values().map(|counts| counts[i]).sum::<u64>();
-        let is_large = !self.partial && self.seeds >= scenario.ci.seeds;
-        is_large && !self.is_fix && sum(0) > 0 && sum(2) == 0
+        let sum = |i: usize| self.fault_counts.values().map(|counts| counts[i]).sum::<u64>();
+        let is_large = !self.is_biased_sample && self.seed_count >= scenario.ci.seeds;
+        is_large && !self.is_fix_scenario && sum(0) > 0 && sum(2) == 0
     }
 
     /// Returns whether time ran out before `ci.seeds` seeds had finished, or before this shard had
     /// finished its part of them.
     pub fn too_few_seeds(&self, scenario: &Scenario) -> bool {
-        self.cut_short && self.seeds < scenario.ci.seeds.div_ceil(self.shards.max(1))
+        self.ran_out_of_time
+            && self.seed_count < scenario.ci.seeds.div_ceil(self.shard_count.max(1))
     }
 
     /// The sweep's exit code.
     pub fn exit_code(&self, scenario: &Scenario) -> i32 {
-        worst(self.failure_exit_codes().chain([self.aggregate_exit_code(scenario)]))
+        worst_exit_code(self.failure_exit_codes().chain([self.aggregate_exit_code(scenario)]))
     }
 
     /// The exit code that the sweep would have if no seed had failed.
@@ -375,64 +397,70 @@ impl Tally {
         let mut codes = Vec::new();
         codes.extend((self.too_many_unknown() || self.too_many_vacuous()).then_some(exit::VACUOUS));
         // A mistake in the test fails the sweep even with `--new-only`.
-        codes.extend(self.mistake.is_some().then_some(exit::VACUOUS));
+        codes.extend(self.first_test_mistake.is_some().then_some(exit::VACUOUS));
         if self.too_few_seeds(scenario) {
             codes.push(exit::LIMIT);
         }
-        if self.seeds == 0 {
-            codes.extend((!self.cut_short).then_some(exit::VACUOUS));
+        if self.seed_count == 0 {
+            codes.extend((!self.ran_out_of_time).then_some(exit::VACUOUS));
         } else if self.symptoms_shown(scenario) == Some(false)
-            || !self.unreached(scenario).is_empty()
+            || !self.unreached_checks(scenario).is_empty()
             || self.faults_had_no_effect(scenario)
         {
             codes.push(exit::NOT_SHOWN);
         }
-        worst(codes)
+        worst_exit_code(codes)
     }
 
     /// The upper bound on the failure rate, with 95% confidence. `None` unless the seeds are a
     /// representative sample with passes and no failures.
     pub fn failure_rate_bound(&self) -> Option<f64> {
-        let decided = self.passed();
-        let clean = self.failed == 0 && decided > 0 && !self.partial;
+        let decided = self.passed_count();
+        let clean = self.failed_count == 0 && decided > 0 && !self.is_biased_sample;
         clean.then(|| 1.0 - 0.05f64.powf(1.0 / decided as f64))
     }
 
-    /// Returns whether the `unknown` seeds exceed the tolerance.
+    /// Returns whether the `unknown_verdicts` seeds exceed the tolerance.
     pub fn too_many_unknown(&self) -> bool {
         let limit = u128::from(self.tolerance.unknown_max.0);
-        u128::from(self.unknown.seeds) * 1_000_000 > limit * u128::from(self.seeds)
+        u128::from(self.unknown_verdicts.count) * 1_000_000 > limit * u128::from(self.seed_count)
     }
 
     /// Returns whether the `low_activity` seeds exceed the tolerance. The limit is rounded up, so
     /// that one seed does not fail a small sweep, but at least one seed must test something.
     pub fn too_many_vacuous(&self) -> bool {
-        let vacuous = self.low_activity.seeds;
-        let limit = u128::from(self.tolerance.vacuous_max.0) * u128::from(self.seeds);
+        let vacuous = self.low_activity.count;
+        let limit = u128::from(self.tolerance.vacuous_max.0) * u128::from(self.seed_count);
         u128::from(vacuous) > limit.div_ceil(1_000_000)
-            || (vacuous > 0 && self.passed() + self.failed == 0)
+            || (vacuous > 0 && self.passed_count() + self.failed_count == 0)
     }
 
     /// The names of the metrics that any seed has, in alphabetical order.
     pub fn metric_names(&self) -> impl Iterator<Item = &str> {
-        self.metrics.keys().map(String::as_str)
+        self.metric_samples.keys().map(String::as_str)
     }
 
     /// Summarises the metric `name` over all seeds.
-    pub fn metric(&self, name: &str) -> Option<MetricSummary<'_>> {
-        let (unit, values) = self.metrics.get(name)?;
+    pub fn metric_summary(&self, name: &str) -> Option<MetricSummary<'_>> {
+        let (unit, values) = self.metric_samples.get(name)?;
         let mut sorted = values.clone();
         sorted.sort_by(f64::total_cmp);
         let p50 = *quantile(&sorted, 500_000)?;
         let nonzero = values.iter().filter(|v| **v >= 1.0).count();
-        let seeds_nonzero = (unit == "count").then_some(nonzero);
-        Some(MetricSummary { p50, max: *sorted.last()?, unit, seeds: values.len(), seeds_nonzero })
+        let nonzero_seed_count = (unit == "count").then_some(nonzero);
+        Some(MetricSummary {
+            p50,
+            max: *sorted.last()?,
+            unit,
+            seed_count: values.len(),
+            nonzero_seed_count,
+        })
     }
 }
 
 /// Returns the text that explains why a seed failed.
 fn failure_reason(run: &SeedResult) -> &str {
-    let mistake = run.mistake().and_then(|mistake| mistake.text.lines().next());
+    let mistake = run.test_mistake().and_then(|mistake| mistake.text.lines().next());
     let violation = run.violations.first().map(|first| first.text.as_str());
     if run.verdict == Verdict::Fail { violation } else { mistake.or(violation) }.unwrap_or_default()
 }
@@ -440,13 +468,14 @@ fn failure_reason(run: &SeedResult) -> &str {
 /// Builds the record of a failed seed.
 fn failed_seed(run: &SeedResult) -> FailedSeed {
     let flaky = run.verdict == Verdict::Flaky;
-    let label = run.class.filter(|_| !flaky).map_or(run.verdict.word(), Class::word).to_string();
+    let label =
+        run.class.filter(|_| !flaky).map_or(run.verdict.word(), FailureClass::word).to_string();
     let first = run.violations.first();
     let check = first.map_or("-", |first| &first.check).to_string();
-    let has_no_outcome = !run.ran() || run.class == Some(Class::Died);
-    let text = (flaky || has_no_outcome)
+    let has_no_outcome = !run.has_run() || run.class == Some(FailureClass::Died);
+    let reason = (flaky || has_no_outcome)
         .then(|| first.map(|first| first.text.clone()).unwrap_or_default());
-    FailedSeed { seed: run.seed, class: label, check, text, branch: run.branch.clone() }
+    FailedSeed { seed: run.seed, class: label, check, reason, branch: run.branch.clone() }
 }
 
 #[cfg(test)]

@@ -13,46 +13,50 @@ use crate::session::Session;
 use crate::worker::child;
 
 /// The first argument of a sweep's worker. A study's workers use a different one.
-pub const COMMAND: &str = "worker";
+pub const WORKER_SUBCOMMAND: &str = "worker";
 
 /// A request to run one seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Request {
+pub struct SeedRequest {
     /// The seed.
     pub seed: u64,
     /// Whether this is a second run, in a perturbed environment.
     pub is_rerun: bool,
 }
 
-impl Request {
+impl SeedRequest {
     /// Encodes the request as a line for the worker's stdin.
-    pub fn line(self) -> String {
+    pub fn to_line(self) -> String {
         format!("{}{}\n", self.seed, if self.is_rerun { " again" } else { "" })
     }
 
-    fn parse(line: &str) -> Option<Request> {
+    fn parse(line: &str) -> Option<SeedRequest> {
         let (seed, is_rerun) = match line.strip_suffix(" again") {
             Some(seed) => (seed, true),
             None => (line, false),
         };
-        Some(Request { seed: seed.parse().ok()?, is_rerun })
+        Some(SeedRequest { seed: seed.parse().ok()?, is_rerun })
     }
 }
 
 /// Returns the arguments for a worker that runs seeds of `spec` with the given `memory` limit.
-pub fn arguments(spec: &RunSpec, memory: Size) -> Vec<String> {
-    let fixed = [COMMAND.to_string(), spec.scenario.clone(), memory.0.to_string()];
-    fixed.into_iter().chain(spec.arguments()).collect()
+pub fn worker_arguments(spec: &RunSpec, memory: Size) -> Vec<String> {
+    let fixed = [WORKER_SUBCOMMAND.to_string(), spec.scenario.clone(), memory.0.to_string()];
+    fixed.into_iter().chain(spec.to_arguments()).collect()
 }
 
 /// Handles requests until stdin is closed.
-pub fn serve(session: &Session, scenario: &str, arguments: &[String]) -> Result<(), Error> {
+pub fn serve_seed_requests(
+    session: &Session,
+    scenario: &str,
+    arguments: &[String],
+) -> Result<(), Error> {
     let spec = RunSpec::from_arguments(scenario, arguments)
-        .ok_or_else(|| child::unexpected_arguments(arguments))?;
+        .ok_or_else(|| child::bad_arguments_error(arguments))?;
     let loaded = LoadedSpec::new(session, spec)?;
-    child::respond(&child::Ready::new(&loaded.inputs_hash()));
-    for Request { seed, is_rerun } in child::requests(Request::parse)? {
-        child::respond(&loaded.run(session, seed, is_rerun));
+    child::send_response(&child::ReadyResponse::new(&loaded.inputs_hash()));
+    for SeedRequest { seed, is_rerun } in child::spawn_request_reader(SeedRequest::parse)? {
+        child::send_response(&loaded.run_seed(session, seed, is_rerun));
     }
     Ok(())
 }
@@ -64,9 +68,9 @@ mod tests {
     #[test]
     fn requests_round_trip() {
         for is_rerun in [false, true] {
-            let request = Request { seed: u64::MAX, is_rerun };
-            assert_eq!(Request::parse(request.line().trim_end()), Some(request));
+            let request = SeedRequest { seed: u64::MAX, is_rerun };
+            assert_eq!(SeedRequest::parse(request.to_line().trim_end()), Some(request));
         }
-        assert_eq!(Request::parse("seven"), None);
+        assert_eq!(SeedRequest::parse("seven"), None);
     }
 }

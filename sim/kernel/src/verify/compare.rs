@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use seed::digest::{Entry, first_difference};
+use seed::digest::{DigestEntry, first_difference};
 use seed::outcome::Outcome;
 
 /// How two runs of one seed differ.
@@ -21,9 +21,9 @@ pub struct Difference {
 }
 
 /// The number of entries to record before the block that contains the first difference.
-const ENTRIES_BEFORE: u64 = 512;
+const ENTRIES_BEFORE_DIFF: u64 = 512;
 /// The number of entries to record after the block that contains the first difference.
-const ENTRIES_AFTER: u64 = 1024;
+const ENTRIES_AFTER_DIFF: u64 = 1024;
 
 /// The values by which two runs are compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,14 +71,17 @@ pub fn compare(a: &RunFingerprint, b: &RunFingerprint) -> Option<Difference> {
         a.events,
         b.events
     );
-    Some(Difference { text, window: from.saturating_sub(ENTRIES_BEFORE)..to + ENTRIES_AFTER })
+    Some(Difference {
+        text,
+        window: from.saturating_sub(ENTRIES_BEFORE_DIFF)..to + ENTRIES_AFTER_DIFF,
+    })
 }
 
 /// The point at which two runs diverge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DivergencePoint {
     /// The first differing entry of each run; `None` if that run had already ended.
-    pub first: [Option<Entry>; 2],
+    pub first: [Option<DigestEntry>; 2],
     /// The hosts whose entries differ, ordered by the time of their first difference.
     pub hosts: Vec<HostDivergence>,
 }
@@ -89,9 +92,9 @@ pub struct HostDivergence {
     /// The host's name.
     pub host: String,
     /// The last entries that both runs have in common.
-    pub common: Vec<Entry>,
+    pub common: Vec<DigestEntry>,
     /// The next entries of each run, from the first difference on.
-    pub apart: [Vec<Entry>; 2],
+    pub apart: [Vec<DigestEntry>; 2],
 }
 
 /// The number of entries shown per host before and after the divergence.
@@ -99,13 +102,13 @@ const CONTEXT_ENTRIES: usize = 3;
 
 /// Finds where two sequences of entries diverge. Both must start at the same entry number. Returns
 /// `None` if they are identical.
-pub fn find_divergence(a: &[Entry], b: &[Entry]) -> Option<DivergencePoint> {
+pub fn find_divergence(a: &[DigestEntry], b: &[DigestEntry]) -> Option<DivergencePoint> {
     let same = a.iter().zip(b).take_while(|(x, y)| x.state == y.state).count();
     if same == a.len() && same == b.len() {
         return None;
     }
     let first = [a.get(same).cloned(), b.get(same).cloned()];
-    let mut by_host: BTreeMap<&str, [Vec<&Entry>; 2]> = BTreeMap::new();
+    let mut by_host: BTreeMap<&str, [Vec<&DigestEntry>; 2]> = BTreeMap::new();
     for (side, entries) in [a, b].into_iter().enumerate() {
         for entry in entries {
             by_host.entry(&entry.host).or_default()[side].push(entry);
@@ -114,9 +117,10 @@ pub fn find_divergence(a: &[Entry], b: &[Entry]) -> Option<DivergencePoint> {
     let mut hosts: Vec<HostDivergence> = by_host
         .into_iter()
         .filter_map(|(host, [a, b])| {
-            let is_same = |(x, y): &(&&Entry, &&Entry)| (x.at, &x.text) == (y.at, &y.text);
+            let is_same =
+                |(x, y): &(&&DigestEntry, &&DigestEntry)| (x.at, &x.text) == (y.at, &y.text);
             let same = a.iter().zip(&b).take_while(is_same).count();
-            let rest = |side: &[&Entry]| -> Vec<Entry> {
+            let rest = |side: &[&DigestEntry]| -> Vec<DigestEntry> {
                 side[same..].iter().take(CONTEXT_ENTRIES).map(|e| (*e).clone()).collect()
             };
             let common = a[same.saturating_sub(CONTEXT_ENTRIES)..same]
@@ -139,9 +143,9 @@ mod tests {
     use super::*;
     use seed::digest::Digest;
 
-    fn entries(list: &[(u64, &str, &str)]) -> Vec<Entry> {
+    fn make_entries(list: &[(u64, &str, &str)]) -> Vec<DigestEntry> {
         let mut digest = Digest::default();
-        digest.keep(0..100);
+        digest.set_recorded_range(0..100);
         for (at, host, text) in list {
             digest.add(|b| b.extend_from_slice(format!("{at} {host} {text}").as_bytes()));
             digest.record_text(*at, host, (*text).to_string());
@@ -151,8 +155,8 @@ mod tests {
 
     #[test]
     fn finds_the_first_difference_overall_and_per_host() {
-        let a = entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "c"), (4, "n2", "d")]);
-        let b = entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "x"), (4, "n2", "d")]);
+        let a = make_entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "c"), (4, "n2", "d")]);
+        let b = make_entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "x"), (4, "n2", "d")]);
         assert_eq!(find_divergence(&a, &a), None);
         let divergence = find_divergence(&a, &b).unwrap();
         assert_eq!(divergence.first[0].as_ref().unwrap().text, "c");
@@ -164,7 +168,7 @@ mod tests {
 
     #[test]
     fn run_that_ends_early_diverges_at_its_end() {
-        let long = entries(&[(1, "n1", "a"), (2, "n1", "b")]);
+        let long = make_entries(&[(1, "n1", "a"), (2, "n1", "b")]);
         let divergence = find_divergence(&long[..1], &long).unwrap();
         assert_eq!(divergence.first[0], None);
         assert_eq!(divergence.hosts[0].apart[0], []);

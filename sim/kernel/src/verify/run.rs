@@ -15,7 +15,7 @@ use seed::scenario::Scenario;
 
 use super::compare::{Difference, DivergencePoint, RunFingerprint, compare, find_divergence};
 use super::witness::PerturbedChild;
-use crate::changes::Changes;
+use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::session::Session;
 
@@ -30,9 +30,9 @@ pub struct VerifyResult {
     /// The digest of the first run.
     pub digest: String,
     /// The number of entries in the first run's digest.
-    pub events: u64,
+    pub event_count: u64,
     /// How another run differs from the first; `None` if all are identical.
-    pub mismatch: Option<Mismatch>,
+    pub mismatch: Option<RunMismatch>,
 }
 
 impl VerifyResult {
@@ -45,11 +45,11 @@ impl VerifyResult {
 /// Which runs of a seed differ.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum Mismatch {
+pub enum RunMismatch {
     /// The two runs in this process have different hash-order canaries.
-    HashState {
+    HashOrder {
         /// Whether the canaries already differed when the runs started.
-        at_start: bool,
+        differed_at_start: bool,
     },
     /// The two runs in this process differ.
     SameProcess(Box<Divergence>),
@@ -79,20 +79,20 @@ pub fn verify(
     name_or_path: &str,
     scenario: &Arc<Scenario>,
     seed: Option<u64>,
-    changes: &Changes,
+    changes: &RunOverrides,
 ) -> Result<VerifyResult, Error> {
-    let options = session.options(scenario, seed, changes, Trace::Off)?;
+    let options = session.run_options(scenario, seed, changes, Trace::Off)?;
     let seed = options.seed;
     let run_here = |window: &Range<u64>| {
         let options = Options { window: window.clone(), ..options.clone() };
-        run(scenario, session.registry, &options).map_err(Error::data)
+        run(scenario, session.registry, &options).map_err(Error::invalid_data)
     };
     let child = PerturbedChild::spawn(name_or_path, seed, changes, &(0..0))?;
     let first = run_here(&(0..0))?;
     let second = run_here(&(0..0))?;
     let perturbed = child.wait()?;
     let mismatch = if first.canary != second.canary {
-        Some(Mismatch::HashState { at_start: first.canary.0 != second.canary.0 })
+        Some(RunMismatch::HashOrder { differed_at_start: first.canary.0 != second.canary.0 })
     } else if let Some(difference) =
         compare(&RunFingerprint::from(&first), &RunFingerprint::from(&second))
     {
@@ -100,12 +100,12 @@ pub fn verify(
             &run_here(&difference.window)?.entries,
             &run_here(&difference.window)?.entries,
         );
-        Some(Mismatch::SameProcess(Box::new(Divergence { difference, point })))
+        Some(RunMismatch::SameProcess(Box::new(Divergence { difference, point })))
     } else if let Some(difference) = compare(&RunFingerprint::from(&first), &perturbed.fingerprint)
     {
         let child = PerturbedChild::spawn(name_or_path, seed, changes, &difference.window)?;
         let point = find_divergence(&run_here(&difference.window)?.entries, &child.wait()?.entries);
-        Some(Mismatch::PerturbedProcess(Box::new(Divergence { difference, point })))
+        Some(RunMismatch::PerturbedProcess(Box::new(Divergence { difference, point })))
     } else {
         None
     };
@@ -113,7 +113,7 @@ pub fn verify(
         scenario: first.scenario,
         seed,
         digest: first.digest,
-        events: first.events,
+        event_count: first.events,
         mismatch,
     })
 }

@@ -7,25 +7,25 @@ use std::io::Read;
 use std::ops::Range;
 use std::process::{Child, Command, Stdio};
 
-use seed::digest::Entry;
+use seed::digest::DigestEntry;
 use seed::history::Trace;
 use seed::outcome::exit;
 use seed::run::{Options, run};
 use serde::{Deserialize, Serialize};
 
 use super::compare::RunFingerprint;
-use crate::changes::Changes;
+use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::json;
 use crate::session::Session;
 use crate::trace_file::TraceLine;
 
 /// Set in the child's environment, so that a run that reads the environment differs.
-const PERTURB: &str = "WAVETANK_PERTURB";
+const PERTURB_ENV_VAR: &str = "WAVETANK_PERTURB";
 
 /// The child's output.
 #[derive(Serialize, Deserialize)]
-struct WitnessOutput {
+struct PerturbedChildOutput {
     digest: String,
     events: u64,
     polls: u64,
@@ -37,30 +37,30 @@ struct WitnessOutput {
 
 /// The child's side of [`verify`](super::verify). Runs the seed in a perturbed environment and
 /// returns the line to print, which includes the digest entries in `window`.
-pub fn witness(
+pub fn run_perturbed_child(
     session: &Session,
     name_or_path: &str,
     seed: u64,
-    changes: &Changes,
+    changes: &RunOverrides,
     window: Range<u64>,
 ) -> Result<String, Error> {
     let heap = fragment_heap(seed);
-    let scenario = session.scenario(name_or_path, &changes.sets)?;
-    let options = session.options(&scenario, Some(seed), changes, Trace::Off)?;
+    let scenario = session.load_scenario(name_or_path, &changes.settings)?;
+    let options = session.run_options(&scenario, Some(seed), changes, Trace::Off)?;
     for other in [seed ^ 0x5555, seed.wrapping_add(1)] {
         let before = Options { seed: other, perturbed: true, ..options.clone() };
-        run(&scenario, session.registry, &before).map_err(Error::data)?;
+        run(&scenario, session.registry, &before).map_err(Error::invalid_data)?;
     }
     let options = Options { perturbed: true, other_wall: !scenario.dated, window, ..options };
-    let outcome = run(&scenario, session.registry, &options).map_err(Error::data)?;
+    let outcome = run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
     drop(heap);
-    Ok(json::line(&WitnessOutput {
+    Ok(json::to_json_line(&PerturbedChildOutput {
         digest: outcome.digest,
         events: outcome.events,
         polls: outcome.polls,
         virtual_ns: outcome.virtual_ns,
         checkpoints: outcome.checkpoints.iter().map(|c| format!("{c:x}")).collect(),
-        entries: outcome.entries.iter().map(TraceLine::of).collect(),
+        entries: outcome.entries.iter().map(TraceLine::from_entry).collect(),
     }))
 }
 
@@ -80,14 +80,14 @@ pub(super) struct PerturbedChild(Child);
 pub(super) struct PerturbedRun {
     pub fingerprint: RunFingerprint,
     /// The requested entries of the digest.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<DigestEntry>,
 }
 
 impl PerturbedChild {
     pub fn spawn(
         name_or_path: &str,
         seed: u64,
-        changes: &Changes,
+        changes: &RunOverrides,
         window: &Range<u64>,
     ) -> Result<PerturbedChild, Error> {
         let io = |e: std::io::Error| {
@@ -98,7 +98,7 @@ impl PerturbedChild {
         if !window.is_empty() {
             command.args(["--window", &format!("{}..{}", window.start, window.end)]);
         }
-        command.args(changes.arguments()).env(PERTURB, "1");
+        command.args(changes.to_arguments()).env(PERTURB_ENV_VAR, "1");
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit());
         command.spawn().map(PerturbedChild).map_err(io)
     }
@@ -115,13 +115,13 @@ impl PerturbedChild {
         if !status.success() {
             return Err(failure(format!("the perturbed run's process died: {status}")));
         }
-        parse(&text)
+        parse_child_output(&text)
             .ok_or_else(|| failure("the perturbed run's process printed no valid result".into()))
     }
 }
 
-fn parse(text: &str) -> Option<PerturbedRun> {
-    let output: WitnessOutput = serde_json::from_str(text).ok()?;
+fn parse_child_output(text: &str) -> Option<PerturbedRun> {
+    let output: PerturbedChildOutput = serde_json::from_str(text).ok()?;
     let checkpoints = output.checkpoints.iter().map(|c| u128::from_str_radix(c, 16).ok());
     let fingerprint = RunFingerprint {
         digest: output.digest,
@@ -139,11 +139,11 @@ mod tests {
 
     #[test]
     fn malformed_output_is_rejected() {
-        assert_eq!(parse(""), None);
-        assert_eq!(parse("{\"digest\":\"00\"}"), None);
+        assert_eq!(parse_child_output(""), None);
+        assert_eq!(parse_child_output("{\"digest\":\"00\"}"), None);
         let text = r#"{"digest": "00", "events": 2, "polls": 3, "virtual_ns": 4,
             "checkpoints": ["ff"], "entries": []}"#;
-        let parsed = parse(text).unwrap();
+        let parsed = parse_child_output(text).unwrap();
         assert_eq!((parsed.fingerprint.checkpoints, parsed.fingerprint.events), (vec![255], 2));
     }
 }

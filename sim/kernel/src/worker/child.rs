@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::error::Error;
 use crate::json;
-use crate::result_store::seal;
+use crate::result_store::add_checksum;
 
 /// Headroom added to the memory limit, because `RLIMIT_DATA` also counts memory that is mapped but
 /// never touched: the allocator's partly used pages for each size class, and zeroed blocks.
@@ -24,27 +24,27 @@ const UNTOUCHED_MEMORY_ALLOWANCE: u64 = 64 << 20;
 /// A worker's first response. It holds a hash of the worker's inputs, which the parent compares
 /// with its own.
 #[derive(Serialize)]
-pub struct Ready<'a> {
+pub struct ReadyResponse<'a> {
     seed: u64,
     ready: &'a str,
 }
 
-impl Ready<'_> {
+impl ReadyResponse<'_> {
     /// Returns the first response of a worker whose inputs hash to `inputs_hash`.
-    pub fn new(inputs_hash: &str) -> Ready<'_> {
-        Ready { seed: 0, ready: inputs_hash }
+    pub fn new(inputs_hash: &str) -> ReadyResponse<'_> {
+        ReadyResponse { seed: 0, ready: inputs_hash }
     }
 }
 
 /// Returns the error for arguments that a sweep or study would never pass.
-pub fn unexpected_arguments(arguments: &[String]) -> Error {
+pub fn bad_arguments_error(arguments: &[String]) -> Error {
     Error::usage(format!("worker: unexpected arguments {arguments:?}"))
 }
 
 /// Sends a response, which must have a `seed` field. Exits if the parent is gone.
-pub fn respond(value: &impl Serialize) {
+pub fn send_response(value: &impl Serialize) {
     // Start with a newline, because a node may have printed a partial line.
-    let line = format!("\n{}", seal(&json::to_string(value)));
+    let line = format!("\n{}", add_checksum(&json::to_string(value)));
     let mut stdout = std::io::stdout().lock();
     if stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()).is_err() {
         std::process::exit(exit::OK);
@@ -53,7 +53,9 @@ pub fn respond(value: &impl Serialize) {
 
 /// Reads requests from stdin on a background thread, one per line. The process exits immediately,
 /// even in the middle of a run, when stdin is closed or a line cannot be parsed.
-pub fn requests<R: Send + 'static>(parse: fn(&str) -> Option<R>) -> Result<Receiver<R>, Error> {
+pub fn spawn_request_reader<R: Send + 'static>(
+    parse: fn(&str) -> Option<R>,
+) -> Result<Receiver<R>, Error> {
     let (sender, requests) = channel();
     let listen = move || {
         for line in std::io::stdin().lock().lines() {
@@ -73,7 +75,7 @@ pub fn requests<R: Send + 'static>(parse: fn(&str) -> Option<R>) -> Result<Recei
 /// Limits the process's memory and disables core dumps. An allocation beyond the limit ends the
 /// process. Only the soft limits are lowered, so that the original ones can be restored for the
 /// programs under test.
-pub fn set_limits(memory: Size) -> Result<(), Error> {
+pub fn set_rlimits(memory: Size) -> Result<(), Error> {
     let set = |resource, requested: u64| {
         // The sweep may have been started with a lower hard limit.
         let maximum = getrlimit(resource).maximum;

@@ -13,18 +13,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-use seed::outcome::Class;
+use seed::outcome::FailureClass;
 
-use super::process::{LaunchConfig, NoResponse, WorkerProcess};
+use super::process::{NoResponseReason, WorkerLaunchConfig, WorkerProcess};
 use crate::error::Error;
-use crate::parallel::Stop;
+use crate::parallel::ShouldStopFn;
 
 /// A message from the worker threads to the caller.
 pub enum WorkerMessage<R> {
     /// The result of a finished seed.
     Result(R),
     /// A diagnostic for stderr.
-    Note(String),
+    Diagnostic(String),
     /// An error that ends the sweep or study.
     Fatal(Error),
 }
@@ -36,9 +36,9 @@ pub struct SeedResponse<'a> {
     /// The worker that ran the seed.
     pub worker: &'a WorkerProcess,
     /// The wall time that the seed took.
-    pub wall: Duration,
+    pub wall_time: Duration,
     /// The response line, or the failure class and reason if the seed killed two workers.
-    pub response: Result<String, (Class, String)>,
+    pub line_or_failure: Result<String, (FailureClass, String)>,
 }
 
 /// Supplies tasks to a worker pool, and handles the responses.
@@ -55,9 +55,9 @@ pub trait TaskSource: Sync {
     /// Returns the seeds of a task.
     fn seeds(&self, task: &Self::Task) -> Range<u64>;
     /// Returns the request line for `seeds`, which are some or all of the task's seeds.
-    fn request(&self, task: &Self::Task, seeds: &Range<u64>) -> String;
+    fn request_line(&self, task: &Self::Task, seeds: &Range<u64>) -> String;
     /// Returns the name of a seed in messages on stderr.
-    fn name(&self, task: &Self::Task, seed: u64) -> String;
+    fn seed_label(&self, task: &Self::Task, seed: u64) -> String;
     /// Turns a response into a result, or into a follow-up task.
     fn handle_response(
         &self,
@@ -70,19 +70,19 @@ pub trait TaskSource: Sync {
 /// The worker processes of a sweep or study.
 pub struct WorkerPool<'a> {
     /// How workers are started.
-    pub launch: LaunchConfig,
+    pub launch_config: WorkerLaunchConfig,
     /// The number of concurrent workers.
     pub jobs: usize,
     /// Once this returns true, no task is started and running tasks are abandoned.
-    pub stop: Stop<'a>,
+    pub should_stop: ShouldStopFn<'a>,
 }
 
 /// The state of the thread that drives one worker process at a time.
 struct WorkerDriver<'a, T: TaskSource> {
     pool: &'a WorkerPool<'a>,
-    tasks: &'a T,
+    task_source: &'a T,
     next_worker_id: &'a AtomicU64,
-    messages: Sender<WorkerMessage<T::Result>>,
+    message_sender: Sender<WorkerMessage<T::Result>>,
     worker: Option<WorkerProcess>,
 }
 
@@ -90,19 +90,24 @@ impl WorkerPool<'_> {
     /// Runs all tasks, and passes each message to `on_message`.
     pub fn run<T: TaskSource>(
         &self,
-        tasks: &T,
+        task_source: &T,
         on_message: &mut dyn FnMut(WorkerMessage<T::Result>),
     ) {
         let next_worker_id = &AtomicU64::new(0);
         let (messages, received) = channel();
         std::thread::scope(|scope| {
             for _ in 0..self.jobs.max(1) {
-                let messages = messages.clone();
+                let message_sender = messages.clone();
                 scope.spawn(move || {
-                    let mut driver =
-                        WorkerDriver { pool: self, tasks, next_worker_id, messages, worker: None };
+                    let mut driver = WorkerDriver {
+                        pool: self,
+                        task_source,
+                        next_worker_id,
+                        message_sender,
+                        worker: None,
+                    };
                     if let Err(failure) = driver.run() {
-                        let _ = driver.messages.send(WorkerMessage::Fatal(failure));
+                        let _ = driver.message_sender.send(WorkerMessage::Fatal(failure));
                     }
                 });
             }
@@ -114,12 +119,12 @@ impl WorkerPool<'_> {
 
 impl<T: TaskSource> WorkerDriver<'_, T> {
     fn run(&mut self) -> Result<(), Error> {
-        while !(self.pool.stop)() {
+        while !(self.pool.should_stop)() {
             if self.worker.as_ref().is_some_and(|w| w.seeds_requested >= T::SEEDS_PER_WORKER_MAX) {
                 self.worker = None;
             }
-            let Some(task) = self.tasks.next(&mut self.worker) else { return Ok(()) };
-            let mut seeds = self.tasks.seeds(&task);
+            let Some(task) = self.task_source.next(&mut self.worker) else { return Ok(()) };
+            let mut seeds = self.task_source.seeds(&task);
             let mut suspect = None;
             while !seeds.is_empty() && self.run_seeds(&task, &mut seeds, &mut suspect)? {}
         }
@@ -134,42 +139,42 @@ impl<T: TaskSource> WorkerDriver<'_, T> {
         seeds: &mut Range<u64>,
         suspect: &mut Option<u64>,
     ) -> Result<bool, Error> {
-        let WorkerPool { launch, stop, .. } = self.pool;
+        let WorkerPool { launch_config, should_stop, .. } = self.pool;
         if self.worker.is_none() {
             let id = self.next_worker_id.fetch_add(1, Ordering::Relaxed);
-            self.worker = Some(WorkerProcess::start(launch, id, *stop)?);
+            self.worker = Some(WorkerProcess::start(launch_config, id, *should_stop)?);
         }
         let worker = self.worker.as_mut().expect("started");
         let mut started = Instant::now();
-        let request = self.tasks.request(task, seeds);
-        let mut send_error = worker.send(&request, (seeds.end - seeds.start) as u32).err();
+        let request = self.task_source.request_line(task, seeds);
+        let mut send_error = worker.send_request(&request, (seeds.end - seeds.start) as u32).err();
         while !seeds.is_empty() {
             let seed = seeds.start;
             let response = match send_error.take() {
-                None => worker.wait_for_response(seed, *stop, launch.seed_timeout),
+                None => worker.wait_for_response(seed, *should_stop, launch_config.seed_timeout),
                 Some(send_error) => Err(send_error),
             };
-            let response = match response {
+            let line_or_failure = match response {
                 Ok(text) => Ok(text),
-                Err(NoResponse::Stopped) => return Ok(false),
-                Err(NoResponse::Died(class, why)) if *suspect == Some(seed) => {
+                Err(NoResponseReason::Stopped) => return Ok(false),
+                Err(NoResponseReason::Died(class, why)) if *suspect == Some(seed) => {
                     Err((class, format!("{why}, twice")))
                 }
-                Err(NoResponse::Died(_, why)) => {
-                    let name = self.tasks.name(task, seed);
+                Err(NoResponseReason::Died(_, why)) => {
+                    let name = self.task_source.seed_label(task, seed);
                     let _ = self
-                        .messages
-                        .send(WorkerMessage::Note(format!("{name}: {why}; retrying once\n")));
+                        .message_sender
+                        .send(WorkerMessage::Diagnostic(format!("{name}: {why}; retrying once\n")));
                     (*suspect, self.worker) = (Some(seed), None);
                     return Ok(true);
                 }
             };
-            let worker_died = response.is_err();
-            let wall = started.elapsed();
-            self.tasks.handle_response(
+            let worker_died = line_or_failure.is_err();
+            let wall_time = started.elapsed();
+            self.task_source.handle_response(
                 task,
-                SeedResponse { seed, worker, wall, response },
-                &self.messages,
+                SeedResponse { seed, worker, wall_time, line_or_failure },
+                &self.message_sender,
             )?;
             (seeds.start, started) = (seed + 1, Instant::now());
             if worker_died {

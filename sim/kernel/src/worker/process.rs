@@ -17,24 +17,25 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use seed::outcome::{Class, exit};
+use seed::outcome::{FailureClass, exit};
 
-use super::child::Ready;
+use super::child::ReadyResponse;
 use crate::error::Error;
 use crate::json;
-use crate::parallel::Stop;
-use crate::result_store::unseal;
+use crate::parallel::ShouldStopFn;
+use crate::result_store::verify_and_strip_checksum;
 use crate::session::Session;
 
 /// `argv[0]` of every worker.
 pub(crate) const WORKER_NAME: &str = "worker";
-const NOT_SERVED: &str = "the program's `main` does not call `kernel::serve_if_worker` first";
+const MISSING_SERVE_CALL_MSG: &str =
+    "the program's `main` does not call `kernel::serve_if_worker` first";
 /// How often the stop flag is checked while waiting for a response.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The configuration for starting worker processes.
 #[derive(Clone, Debug)]
-pub struct LaunchConfig {
+pub struct WorkerLaunchConfig {
     /// The command-line arguments after the program name.
     pub arguments: Vec<String>,
     /// Identifies the inputs that the parent read. A worker must report the same value, or it would
@@ -43,28 +44,33 @@ pub struct LaunchConfig {
     /// The wall time limit of a seed.
     pub seed_timeout: Duration,
     /// Receives all worker output that is not a response.
-    notes: fn(&str),
+    on_diagnostic: fn(&str),
 }
 
-impl LaunchConfig {
+impl WorkerLaunchConfig {
     /// Creates a configuration whose workers' other output goes to the `session`.
     pub fn new(
         session: &Session,
         arguments: Vec<String>,
         inputs_id: String,
         seed_timeout: Duration,
-    ) -> LaunchConfig {
-        LaunchConfig { arguments, inputs_id, seed_timeout, notes: session.notes }
+    ) -> WorkerLaunchConfig {
+        WorkerLaunchConfig {
+            arguments,
+            inputs_id,
+            seed_timeout,
+            on_diagnostic: session.diagnostic_sink,
+        }
     }
 }
 
 /// Why a worker did not respond.
 #[derive(Debug)]
-pub(super) enum NoResponse {
+pub(super) enum NoResponseReason {
     /// The sweep or study was stopped.
     Stopped,
     /// The worker died or was killed. Holds the failure class and a description.
-    Died(Class, String),
+    Died(FailureClass, String),
 }
 
 /// A running worker process.
@@ -89,9 +95,9 @@ enum DeathCause {
 impl WorkerProcess {
     /// Starts a worker and waits until it is ready.
     pub(super) fn start(
-        launch: &LaunchConfig,
+        launch: &WorkerLaunchConfig,
         id: u64,
-        stop: Stop<'_>,
+        stop: ShouldStopFn<'_>,
     ) -> Result<WorkerProcess, Error> {
         let failure = |text: String| Error::new(exit::IO, format!("worker process: {text}"));
         let mut own_args = std::env::args_os();
@@ -100,7 +106,7 @@ impl WorkerProcess {
         {
             // This process was itself started as a worker. Starting workers from it would recurse
             // forever.
-            return Err(failure(NOT_SERVED.to_string()));
+            return Err(failure(MISSING_SERVE_CALL_MSG.to_string()));
         }
         let mut command = Command::new("/proc/self/exe");
         command.arg0(WORKER_NAME).args(&launch.arguments).process_group(0);
@@ -113,7 +119,7 @@ impl WorkerProcess {
         let stdout = child.stdout.take().expect("piped");
         let stderr = child.stderr.take().expect("piped");
         let (sender, responses) = channel();
-        let notes = launch.notes;
+        let notes = launch.on_diagnostic;
         let named = |name: &str| std::thread::Builder::new().name(name.to_string());
         let threads = named("answers")
             .spawn(move || read_responses(stdout, &sender, notes))
@@ -128,28 +134,28 @@ impl WorkerProcess {
         };
         let mut process =
             WorkerProcess { id, seeds_requested: 0, child, stdin, responses, stderr_thread };
-        let expected = json::to_string(&Ready::new(&launch.inputs_id));
+        let expected = json::to_string(&ReadyResponse::new(&launch.inputs_id));
         match process.wait_for_response(0, stop, launch.seed_timeout) {
             Ok(text) if text == expected => Ok(process),
-            Ok(_) => Err(Error::data(
+            Ok(_) => Err(Error::invalid_data(
                 "the scenario or plan changed while the sweep was running; run it again",
             )),
-            Err(NoResponse::Stopped) => Ok(process),
-            Err(NoResponse::Died(_, why)) => Err(failure(format!(
-                "failed to start: {why}. Either its inputs have changed, or {NOT_SERVED}"
+            Err(NoResponseReason::Stopped) => Ok(process),
+            Err(NoResponseReason::Died(_, why)) => Err(failure(format!(
+                "failed to start: {why}. Either its inputs have changed, or {MISSING_SERVE_CALL_MSG}"
             ))),
         }
     }
 
     /// Sends a request line that covers `seeds` seeds.
-    pub(super) fn send(&mut self, line: &str, seeds: u32) -> Result<(), NoResponse> {
+    pub(super) fn send_request(&mut self, line: &str, seeds: u32) -> Result<(), NoResponseReason> {
         self.seeds_requested += seeds;
         let sent = self.stdin.write_all(line.as_bytes());
         sent.and_then(|()| self.stdin.flush()).map_err(|_| self.reap_and_diagnose())
     }
 
     /// Returns the process's peak resident memory in bytes, or 0 if it is unavailable.
-    pub fn peak_memory(&self) -> u64 {
+    pub fn peak_resident_bytes(&self) -> u64 {
         let path = format!("/proc/{}/status", self.child.id());
         let status = std::fs::read_to_string(path).unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -161,9 +167,9 @@ impl WorkerProcess {
     pub(super) fn wait_for_response(
         &mut self,
         seed: u64,
-        stop: Stop<'_>,
+        stop: ShouldStopFn<'_>,
         timeout: Duration,
-    ) -> Result<String, NoResponse> {
+    ) -> Result<String, NoResponseReason> {
         let started = Instant::now();
         loop {
             match self.responses.recv_timeout(STOP_CHECK_INTERVAL) {
@@ -171,13 +177,13 @@ impl WorkerProcess {
                 Ok(_) => {}
                 Err(RecvTimeoutError::Disconnected) => return Err(self.reap_and_diagnose()),
                 Err(RecvTimeoutError::Timeout) if stop() => {
-                    return Err(NoResponse::Stopped);
+                    return Err(NoResponseReason::Stopped);
                 }
                 Err(RecvTimeoutError::Timeout) if started.elapsed() >= timeout => {
                     self.kill();
-                    let limit = host::unit::show(timeout);
+                    let limit = host::unit::show_duration(timeout);
                     let why = format!("no result after {limit} of wall time");
-                    return Err(NoResponse::Died(Class::Time, why));
+                    return Err(NoResponseReason::Died(FailureClass::Time, why));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
             }
@@ -191,18 +197,18 @@ impl WorkerProcess {
         self.child.wait().ok()
     }
 
-    fn reap_and_diagnose(&mut self) -> NoResponse {
+    fn reap_and_diagnose(&mut self) -> NoResponseReason {
         let status = self.kill();
         let reason = self.stderr_thread.take().and_then(|thread| thread.join().ok().flatten());
-        let how = status.map_or("in some way".to_string(), describe_status);
+        let how = status.map_or("in some way".to_string(), describe_exit_status);
         let (class, why) = match reason {
             Some(DeathCause::OutOfMemory) => {
-                (Class::Memory, ": more memory than the sweep's --memory")
+                (FailureClass::Memory, ": more memory than the sweep's --memory")
             }
-            Some(DeathCause::StackOverflow) => (Class::Died, ": stack overflow"),
-            None => (Class::Died, ""),
+            Some(DeathCause::StackOverflow) => (FailureClass::Died, ": stack overflow"),
+            None => (FailureClass::Died, ""),
         };
-        NoResponse::Died(class, format!("worker died ({how}){why}"))
+        NoResponseReason::Died(class, format!("worker died ({how}){why}"))
     }
 }
 
@@ -218,7 +224,7 @@ fn read_responses(stdout: impl Read, responses: &Sender<(u64, String)>, notes: f
     for line in BufReader::new(stdout).split(b'\n') {
         let Ok(line) = line else { return };
         let line = String::from_utf8_lossy(&line);
-        match unseal(&line) {
+        match verify_and_strip_checksum(&line) {
             Some(response) => {
                 if responses.send(response).is_err() {
                     return;
@@ -248,7 +254,7 @@ fn parse_death_cause(line: &str) -> Option<DeathCause> {
     if memory { Some(DeathCause::OutOfMemory) } else { stack.then_some(DeathCause::StackOverflow) }
 }
 
-fn describe_status(status: ExitStatus) -> String {
+fn describe_exit_status(status: ExitStatus) -> String {
     let Some(signal) = status.signal() else {
         return status.code().map_or(status.to_string(), |code| format!("exit code {code}"));
     };
@@ -262,10 +268,10 @@ mod tests {
 
     #[test]
     fn exit_statuses_are_described() {
-        assert_eq!(describe_status(ExitStatus::from_raw(6)), "signal 6: SIGABRT");
-        assert_eq!(describe_status(ExitStatus::from_raw(11 | 0x80)), "signal 11: SIGSEGV");
-        assert_eq!(describe_status(ExitStatus::from_raw(64)), "signal 64");
-        assert_eq!(describe_status(ExitStatus::from_raw(3 << 8)), "exit code 3");
+        assert_eq!(describe_exit_status(ExitStatus::from_raw(6)), "signal 6: SIGABRT");
+        assert_eq!(describe_exit_status(ExitStatus::from_raw(11 | 0x80)), "signal 11: SIGSEGV");
+        assert_eq!(describe_exit_status(ExitStatus::from_raw(64)), "signal 64");
+        assert_eq!(describe_exit_status(ExitStatus::from_raw(3 << 8)), "exit code 3");
     }
 
     #[test]

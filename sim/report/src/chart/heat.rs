@@ -11,55 +11,55 @@
 use std::fmt::Write;
 
 /// The width and height of a tile, in pixels.
-const TILE: (i64, i64) = (112, 46);
+const TILE_SIZE_PX: (i64, i64) = (112, 46);
 /// The approximate width of a character, in pixels.
-const CHAR_WIDTH: i64 = 8;
+const CHAR_WIDTH_PX: i64 = 8;
 /// The margin around the image, in pixels.
-const MARGIN: i64 = 16;
+const MARGIN_PX: i64 = 16;
 /// The height of a line of text, in pixels.
-const LINE: i64 = 20;
+const LINE_HEIGHT_PX: i64 = 20;
 /// The number of colour swatches in the legend.
-const LEGEND_STEPS: i64 = 5;
+const LEGEND_SWATCHES: i64 = 5;
 /// The RGB gradient stops, from the smallest value to the largest.
-const GRADIENT: [[i64; 3]; 4] = [[255, 250, 220], [254, 196, 79], [217, 95, 14], [96, 28, 6]];
+const GRADIENT_STOPS: [[i64; 3]; 4] = [[255, 250, 220], [254, 196, 79], [217, 95, 14], [96, 28, 6]];
 /// The colour level of the largest value. The smallest value has level 0.
-const LEVEL_MAX: i64 = 30_000;
+const COLOUR_LEVEL_MAX: i64 = 30_000;
 
 /// How a tile is highlighted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mark {
+pub enum TileHighlight {
     /// Not highlighted.
     None,
     /// The recommended cell.
     Best,
     /// The cell violates a constraint.
-    Violating,
+    ViolatesConstraint,
 }
 
 /// One cell of a heat map.
 #[derive(Clone, Debug)]
-pub struct Tile {
+pub struct HeatMapTile {
     /// The value in thousandths, or `None` if it was not measured.
-    pub value: Option<i64>,
+    pub value_thousandths: Option<i64>,
     /// The formatted value.
-    pub text: String,
+    pub value_label: String,
     /// Small text below the value.
     pub note: String,
     /// The tile's highlight.
-    pub mark: Mark,
+    pub highlight: TileHighlight,
 }
 
 /// One grid of tiles. All panels of a heat map share a colour scale.
 #[derive(Clone, Debug)]
-pub struct Panel {
+pub struct HeatMapPanel {
     /// The values of the parameters that are fixed in this panel. May be empty.
     pub title: String,
     /// The column labels.
-    pub xs: Vec<String>,
+    pub column_labels: Vec<String>,
     /// The row labels.
-    pub ys: Vec<String>,
+    pub row_labels: Vec<String>,
     /// The tiles, as (column, row, tile).
-    pub tiles: Vec<(usize, usize, Tile)>,
+    pub tiles: Vec<(usize, usize, HeatMapTile)>,
 }
 
 /// A heat map of one metric over two parameters.
@@ -68,62 +68,72 @@ pub struct HeatMap {
     /// The title at the top of the image.
     pub title: String,
     /// The name and unit of the plotted metric.
-    pub metric: String,
+    pub metric_label: String,
     /// The label of the horizontal axis.
-    pub x: String,
+    pub x_label: String,
     /// The label of the vertical axis.
-    pub y: String,
+    pub y_label: String,
     /// Whether the colour scale is logarithmic.
-    pub log: bool,
+    pub is_log_scale: bool,
     /// The panels, from top to bottom.
-    pub panels: Vec<Panel>,
+    pub panels: Vec<HeatMapPanel>,
 }
 
-impl Panel {
+impl HeatMapPanel {
     /// Creates a panel without tiles.
-    pub fn new(title: String) -> Panel {
-        Panel { title, xs: Vec::new(), ys: Vec::new(), tiles: Vec::new() }
+    pub fn new(title: String) -> HeatMapPanel {
+        HeatMapPanel { title, column_labels: Vec::new(), row_labels: Vec::new(), tiles: Vec::new() }
     }
 
     /// Adds a tile. Columns and rows are ordered by first use.
-    pub fn put(&mut self, x: String, y: String, tile: Tile) {
+    pub fn add_tile(&mut self, x: String, y: String, tile: HeatMapTile) {
         let index_of = |labels: &mut Vec<String>, name: String| {
             labels.iter().position(|known| *known == name).unwrap_or_else(|| {
                 labels.push(name);
                 labels.len() - 1
             })
         };
-        let x = index_of(&mut self.xs, x);
-        let y = index_of(&mut self.ys, y);
+        let x = index_of(&mut self.column_labels, x);
+        let y = index_of(&mut self.row_labels, y);
         self.tiles.push((x, y, tile));
     }
 
     fn height(&self) -> i64 {
-        let title = if self.title.is_empty() { 0 } else { LINE };
-        title + LINE + self.ys.len() as i64 * TILE.1 + LINE
+        let title = if self.title.is_empty() { 0 } else { LINE_HEIGHT_PX };
+        title + LINE_HEIGHT_PX + self.row_labels.len() as i64 * TILE_SIZE_PX.1 + LINE_HEIGHT_PX
     }
 }
 
 impl HeatMap {
     /// Renders the heat map as an SVG document.
-    pub fn svg(&self) -> String {
-        let names = self.panels.iter().flat_map(|p| &p.ys).chain([&self.y]);
-        let gutter = MARGIN + CHAR_WIDTH * names.map(|n| width(n)).max().unwrap_or(0) + CHAR_WIDTH;
-        let columns = self.panels.iter().map(|p| p.xs.len() as i64).max().unwrap_or(0);
-        let title = MARGIN + CHAR_WIDTH * width(&self.title).max(width(&self.metric) + 4) * 9 / 8;
-        let total_width = (gutter + columns.max(LEGEND_STEPS) * TILE.0).max(title) + MARGIN;
+    pub fn render_svg(&self) -> String {
+        let names = self.panels.iter().flat_map(|p| &p.row_labels).chain([&self.y_label]);
+        let gutter = MARGIN_PX
+            + CHAR_WIDTH_PX * names.map(|n| char_count(n)).max().unwrap_or(0)
+            + CHAR_WIDTH_PX;
+        let columns = self.panels.iter().map(|p| p.column_labels.len() as i64).max().unwrap_or(0);
+        let title = MARGIN_PX
+            + CHAR_WIDTH_PX * char_count(&self.title).max(char_count(&self.metric_label) + 4) * 9
+                / 8;
+        let total_width =
+            (gutter + columns.max(LEGEND_SWATCHES) * TILE_SIZE_PX.0).max(title) + MARGIN_PX;
         let mut body = String::new();
-        let mut y = MARGIN + LINE;
-        write_text(&mut body, (MARGIN, y - 6), "title", &self.title);
-        y += LINE;
-        write_text(&mut body, (MARGIN, y - 6), "plain", &format!("colour: {}", self.metric));
-        y += LINE / 2;
+        let mut y = MARGIN_PX + LINE_HEIGHT_PX;
+        write_svg_text(&mut body, (MARGIN_PX, y - 6), "title", &self.title);
+        y += LINE_HEIGHT_PX;
+        write_svg_text(
+            &mut body,
+            (MARGIN_PX, y - 6),
+            "plain",
+            &format!("colour: {}", self.metric_label),
+        );
+        y += LINE_HEIGHT_PX / 2;
         for panel in &self.panels {
-            self.panel(&mut body, panel, (gutter, y));
+            self.draw_panel(&mut body, panel, (gutter, y));
             y += panel.height();
         }
-        self.legend(&mut body, (gutter, y + LINE / 2));
-        let total_height = y + LINE / 2 + TILE.1 + 2 * LINE + MARGIN;
+        self.draw_legend(&mut body, (gutter, y + LINE_HEIGHT_PX / 2));
+        let total_height = y + LINE_HEIGHT_PX / 2 + TILE_SIZE_PX.1 + 2 * LINE_HEIGHT_PX + MARGIN_PX;
         format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{total_width}\" height=\"{total_height}\" \
              viewBox=\"0 0 {total_width} {total_height}\">\n<style>text{{font-family:monospace;font-size:13px;fill:#222}}\
@@ -133,37 +143,43 @@ impl HeatMap {
         )
     }
 
-    fn panel(&self, body: &mut String, panel: &Panel, (left, top): (i64, i64)) {
-        let mut y = top + LINE;
+    fn draw_panel(&self, body: &mut String, panel: &HeatMapPanel, (left, top): (i64, i64)) {
+        let mut y = top + LINE_HEIGHT_PX;
         if !panel.title.is_empty() {
-            write_text(body, (MARGIN, y - 6), "plain", &panel.title);
-            y += LINE;
+            write_svg_text(body, (MARGIN_PX, y - 6), "plain", &panel.title);
+            y += LINE_HEIGHT_PX;
         }
-        write_text(body, (left - CHAR_WIDTH, y - 6), "end small", &self.y);
-        for (i, name) in panel.xs.iter().enumerate() {
-            write_text(body, (left + i as i64 * TILE.0 + TILE.0 / 2, y - 6), "mid", name);
-        }
-        for (i, name) in panel.ys.iter().enumerate() {
-            write_text(
+        write_svg_text(body, (left - CHAR_WIDTH_PX, y - 6), "end small", &self.y_label);
+        for (i, name) in panel.column_labels.iter().enumerate() {
+            write_svg_text(
                 body,
-                (left - CHAR_WIDTH, y + i as i64 * TILE.1 + TILE.1 / 2 + 4),
+                (left + i as i64 * TILE_SIZE_PX.0 + TILE_SIZE_PX.0 / 2, y - 6),
+                "mid",
+                name,
+            );
+        }
+        for (i, name) in panel.row_labels.iter().enumerate() {
+            write_svg_text(
+                body,
+                (left - CHAR_WIDTH_PX, y + i as i64 * TILE_SIZE_PX.1 + TILE_SIZE_PX.1 / 2 + 4),
                 "end",
                 name,
             );
         }
         for (column, row, tile) in &panel.tiles {
-            let place = (left + *column as i64 * TILE.0, y + *row as i64 * TILE.1);
-            self.tile(body, tile, place);
+            let place = (left + *column as i64 * TILE_SIZE_PX.0, y + *row as i64 * TILE_SIZE_PX.1);
+            self.draw_tile(body, tile, place);
         }
-        let below = y + panel.ys.len() as i64 * TILE.1 + 14;
-        let middle = left + panel.xs.len() as i64 * TILE.0 / 2;
-        write_text(body, (middle, below), "mid small", &self.x);
+        let below = y + panel.row_labels.len() as i64 * TILE_SIZE_PX.1 + 14;
+        let middle = left + panel.column_labels.len() as i64 * TILE_SIZE_PX.0 / 2;
+        write_svg_text(body, (middle, below), "mid small", &self.x_label);
     }
 
-    fn tile(&self, body: &mut String, tile: &Tile, (x, y): (i64, i64)) {
-        let level = tile.value.map(|v| self.level(v));
-        let ([r, g, b], dark) = level.map_or(([238; 3], false), |l| (colour(l), l > LEVEL_MAX / 2));
-        let (w, h) = TILE;
+    fn draw_tile(&self, body: &mut String, tile: &HeatMapTile, (x, y): (i64, i64)) {
+        let level = tile.value_thousandths.map(|v| self.colour_level(v));
+        let ([r, g, b], dark) =
+            level.map_or(([238; 3], false), |l| (gradient_colour(l), l > COLOUR_LEVEL_MAX / 2));
+        let (w, h) = TILE_SIZE_PX;
         let _ = writeln!(
             body,
             "<rect x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{h}\" fill=\"#{r:02x}{g:02x}{b:02x}\" \
@@ -181,88 +197,102 @@ impl HeatMap {
                  stroke=\"#1f5fbf\" stroke-width=\"3\"{dashes}/>\n"
             )
         };
-        match tile.mark {
-            Mark::None => {}
-            Mark::Best => body.push_str(&edge("")),
-            Mark::Violating => {
+        match tile.highlight {
+            TileHighlight::None => {}
+            TileHighlight::Best => body.push_str(&edge("")),
+            TileHighlight::ViolatesConstraint => {
                 let right = x + w - 8;
                 let low = y + 16;
-                write_text(body, (right, low), &format!("end small{light}"), "x");
+                write_svg_text(body, (right, low), &format!("end small{light}"), "x");
             }
         }
-        write_text(body, (x + w / 2, y + h / 2), &format!("mid{light}"), &tile.text);
-        write_text(body, (x + w / 2, y + h / 2 + 15), &format!("mid small{light}"), &tile.note);
+        write_svg_text(body, (x + w / 2, y + h / 2), &format!("mid{light}"), &tile.value_label);
+        write_svg_text(body, (x + w / 2, y + h / 2 + 15), &format!("mid small{light}"), &tile.note);
     }
 
-    fn legend(&self, body: &mut String, (left, top): (i64, i64)) {
-        let Some((min, max)) = self.bounds() else { return };
-        write_text(body, (left, top + 10), "small", &self.metric);
-        for step in 0..LEGEND_STEPS {
-            let interpolate = |a: i64, b: i64| a + (b - a) * step / (LEGEND_STEPS - 1);
-            let level = interpolate(0, LEVEL_MAX);
-            let [r, g, b] = colour(level);
-            let x = left + step * TILE.0;
-            let y = top + LINE;
-            let w = TILE.0;
+    fn draw_legend(&self, body: &mut String, (left, top): (i64, i64)) {
+        let Some((min, max)) = self.value_range() else { return };
+        write_svg_text(body, (left, top + 10), "small", &self.metric_label);
+        for step in 0..LEGEND_SWATCHES {
+            let interpolate = |a: i64, b: i64| a + (b - a) * step / (LEGEND_SWATCHES - 1);
+            let level = interpolate(0, COLOUR_LEVEL_MAX);
+            let [r, g, b] = gradient_colour(level);
+            let x = left + step * TILE_SIZE_PX.0;
+            let y = top + LINE_HEIGHT_PX;
+            let w = TILE_SIZE_PX.0;
             let _ = writeln!(
                 body,
-                "<rect x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{LINE}\" \
+                "<rect x=\"{x}\" y=\"{y}\" width=\"{w}\" height=\"{LINE_HEIGHT_PX}\" \
                  fill=\"#{r:02x}{g:02x}{b:02x}\" stroke=\"#fff\"/>"
             );
             // On a logarithmic scale, label only the two ends: the interpolated values between them
             // would be misleading.
-            if !self.log || step == 0 || step == LEGEND_STEPS - 1 {
-                let light = if level > LEVEL_MAX / 2 { "mid light" } else { "mid" };
-                write_text(body, (x + w / 2, y + 14), light, &thousandths(interpolate(min, max)));
+            if !self.is_log_scale || step == 0 || step == LEGEND_SWATCHES - 1 {
+                let light = if level > COLOUR_LEVEL_MAX / 2 { "mid light" } else { "mid" };
+                write_svg_text(
+                    body,
+                    (x + w / 2, y + 14),
+                    light,
+                    &format_thousandths(interpolate(min, max)),
+                );
             }
         }
-        let marks = self.panels.iter().flat_map(|p| &p.tiles).map(|(_, _, t)| t.mark);
-        let marks: Vec<Mark> = marks.collect();
+        let marks = self.panels.iter().flat_map(|p| &p.tiles).map(|(_, _, t)| t.highlight);
+        let marks: Vec<TileHighlight> = marks.collect();
         let mut notes = Vec::new();
-        if self.log {
+        if self.is_log_scale {
             notes.push("logarithmic colour scale");
         }
-        if marks.contains(&Mark::Best) {
+        if marks.contains(&TileHighlight::Best) {
             notes.push("outlined: recommended");
         }
-        if marks.contains(&Mark::Violating) {
+        if marks.contains(&TileHighlight::ViolatesConstraint) {
             notes.push("x: violates a constraint");
         }
         if self.panels.iter().flat_map(|p| &p.tiles).any(|(_, _, t)| !t.note.is_empty()) {
             notes.push("[95% confidence interval of the mean]");
         }
-        write_text(body, (MARGIN, top + 2 * LINE + 18), "small", &notes.join("; "));
+        write_svg_text(
+            body,
+            (MARGIN_PX, top + 2 * LINE_HEIGHT_PX + 18),
+            "small",
+            &notes.join("; "),
+        );
     }
 
-    fn bounds(&self) -> Option<(i64, i64)> {
+    fn value_range(&self) -> Option<(i64, i64)> {
         let tiles = self.panels.iter().flat_map(|p| &p.tiles);
-        let values: Vec<i64> = tiles.filter_map(|(_, _, t)| t.value).collect();
+        let values: Vec<i64> = tiles.filter_map(|(_, _, t)| t.value_thousandths).collect();
         Some((*values.iter().min()?, *values.iter().max()?))
     }
 
     /// Returns the RGB colour of a value.
-    pub fn colour(&self, value: i64) -> [i64; 3] {
-        colour(self.level(value))
+    pub fn colour_of(&self, value: i64) -> [i64; 3] {
+        gradient_colour(self.colour_level(value))
     }
 
-    /// Maps a value to a colour level, from 0 for the smallest value to `LEVEL_MAX` for the
+    /// Maps a value to a colour level, from 0 for the smallest value to `COLOUR_LEVEL_MAX` for the
     /// largest.
-    fn level(&self, value: i64) -> i64 {
-        let Some((min, max)) = self.bounds() else { return 0 };
+    fn colour_level(&self, value: i64) -> i64 {
+        let Some((min, max)) = self.value_range() else { return 0 };
         let at = |v: i64| {
-            if self.log { log2(v.saturating_sub(min).max(0) as u64 + 1) } else { v - min }
+            if self.is_log_scale {
+                log2_fixed_point(v.saturating_sub(min).max(0) as u64 + 1)
+            } else {
+                v - min
+            }
         };
         let part = i128::from(at(value));
         let whole = i128::from(at(max));
-        if whole == 0 { 0 } else { (part * i128::from(LEVEL_MAX) / whole) as i64 }
+        if whole == 0 { 0 } else { (part * i128::from(COLOUR_LEVEL_MAX) / whole) as i64 }
     }
 }
 
-fn width(text: &str) -> i64 {
+fn char_count(text: &str) -> i64 {
     text.chars().count() as i64
 }
 
-fn write_text(body: &mut String, (x, y): (i64, i64), class: &str, text: &str) {
+fn write_svg_text(body: &mut String, (x, y): (i64, i64), class: &str, text: &str) {
     if text.is_empty() {
         return;
     }
@@ -270,19 +300,19 @@ fn write_text(body: &mut String, (x, y): (i64, i64), class: &str, text: &str) {
     let _ = writeln!(body, "<text x=\"{x}\" y=\"{y}\" class=\"{class}\">{text}</text>");
 }
 
-/// Returns the RGB colour of a level from 0 to `LEVEL_MAX`.
-fn colour(level: i64) -> [i64; 3] {
-    let span = LEVEL_MAX / (GRADIENT.len() as i64 - 1);
-    let first = (level / span).clamp(0, GRADIENT.len() as i64 - 2) as usize;
+/// Returns the RGB colour of a level from 0 to `COLOUR_LEVEL_MAX`.
+fn gradient_colour(level: i64) -> [i64; 3] {
+    let span = COLOUR_LEVEL_MAX / (GRADIENT_STOPS.len() as i64 - 1);
+    let first = (level / span).clamp(0, GRADIENT_STOPS.len() as i64 - 2) as usize;
     let within = level - first as i64 * span;
-    let a = GRADIENT[first];
-    let b = GRADIENT[first + 1];
+    let a = GRADIENT_STOPS[first];
+    let b = GRADIENT_STOPS[first + 1];
     std::array::from_fn(|i| a[i] + (b[i] - a[i]) * within / span)
 }
 
 /// Returns the base-2 logarithm of `n` (at least 1) as a fixed-point number with 16 fractional
 /// bits.
-fn log2(n: u64) -> i64 {
+fn log2_fixed_point(n: u64) -> i64 {
     let whole = n.ilog2();
     // Compute the fraction bit by bit: squaring `x` doubles its logarithm.
     let mut x = (u128::from(n) << 32) >> whole;
@@ -298,7 +328,7 @@ fn log2(n: u64) -> i64 {
 }
 
 /// Formats `n / 1000` with up to two decimals.
-fn thousandths(n: i64) -> String {
+fn format_thousandths(n: i64) -> String {
     if n.abs() >= 100_000 {
         return (n / 1_000).to_string();
     }
@@ -312,39 +342,47 @@ mod tests {
 
     use super::*;
 
-    fn heat(values: &[i64], log: bool) -> HeatMap {
-        let mut panel = Panel::new("p < q".to_string());
+    fn sample_heat_map(values: &[i64], is_log_scale: bool) -> HeatMap {
+        let mut panel = HeatMapPanel::new("p < q".to_string());
         for (i, value) in values.iter().enumerate() {
-            let text = value.to_string();
+            let value_label = value.to_string();
             let note = String::new();
-            let tile = Tile { value: Some(*value), text, note, mark: Mark::None };
-            panel.put(format!("x{}", i % 3), format!("y{}", i / 3), tile);
+            let tile = HeatMapTile {
+                value_thousandths: Some(*value),
+                value_label,
+                note,
+                highlight: TileHighlight::None,
+            };
+            panel.add_tile(format!("x{}", i % 3), format!("y{}", i / 3), tile);
         }
         let text = |t: &str| t.to_string();
         HeatMap {
             title: text("T"),
-            metric: text("w ms"),
-            x: text("x"),
-            y: text("y"),
-            log,
+            metric_label: text("w ms"),
+            x_label: text("x"),
+            y_label: text("y"),
+            is_log_scale,
             panels: vec![panel],
         }
     }
 
     #[test]
     fn fixed_point_log2_and_formatting() {
-        assert_eq!((log2(1), log2(2), log2(1 << 40)), (0, 65_536, 40 << 16));
-        assert_eq!(log2(3), 103_872, "1.58496 in 65,536ths");
-        assert_eq!(thousandths(1_500), "1.5");
-        assert_eq!(thousandths(0), "0");
-        assert_eq!(thousandths(123_456), "123");
+        assert_eq!(
+            (log2_fixed_point(1), log2_fixed_point(2), log2_fixed_point(1 << 40)),
+            (0, 65_536, 40 << 16)
+        );
+        assert_eq!(log2_fixed_point(3), 103_872, "1.58496 in 65,536ths");
+        assert_eq!(format_thousandths(1_500), "1.5");
+        assert_eq!(format_thousandths(0), "0");
+        assert_eq!(format_thousandths(123_456), "123");
     }
 
     #[test]
     fn svg_escapes_text_and_prints_values() {
-        let svg = heat(&[1_000, 7_777], false).svg();
+        let svg = sample_heat_map(&[1_000, 7_777], false).render_svg();
         assert!(svg.contains("p &lt; q") && svg.contains(">7777</text>"), "{svg}");
-        assert_eq!(svg, heat(&[1_000, 7_777], false).svg());
+        assert_eq!(svg, sample_heat_map(&[1_000, 7_777], false).render_svg());
     }
 
     proptest! {
@@ -354,16 +392,16 @@ mod tests {
             values in prop::collection::vec(0i64..1_000_000_000_000, 2..20),
             log in any::<bool>(),
         ) {
-            let heat = heat(&values, log);
+            let heat = sample_heat_map(&values, log);
             let mut sorted = values.clone();
             sorted.sort_unstable();
-            let levels: Vec<i64> = sorted.iter().map(|v| heat.level(*v)).collect();
+            let levels: Vec<i64> = sorted.iter().map(|v| heat.colour_level(*v)).collect();
             prop_assert!(levels.is_sorted());
             prop_assert_eq!(levels[0], 0);
-            let max = if sorted[0] == sorted[sorted.len() - 1] { 0 } else { LEVEL_MAX };
+            let max = if sorted[0] == sorted[sorted.len() - 1] { 0 } else { COLOUR_LEVEL_MAX };
             prop_assert_eq!(levels[levels.len() - 1], max);
             for level in levels {
-                prop_assert!(colour(level).iter().all(|c| (0..=255).contains(c)));
+                prop_assert!(gradient_colour(level).iter().all(|c| (0..=255).contains(c)));
             }
         }
     }

@@ -9,13 +9,13 @@
 use crate::chart::axis::Axis;
 
 /// The height of the plot area, in lines.
-const ROWS: usize = 12;
+const PLOT_ROWS: usize = 12;
 /// The width of the plot area, in characters.
-const COLUMNS: usize = 64;
+const PLOT_COLUMNS: usize = 64;
 /// The symbol of an unmarked cell.
-const UNMARKED: char = 'o';
+const UNMARKED_SYMBOL: char = 'o';
 /// Marks from the least to the most important.
-const MARKS: [char; 5] = ['x', UNMARKED, '*', 't', '>'];
+const MARKS_BY_PRIORITY: [char; 5] = ['x', UNMARKED_SYMBOL, '*', 't', '>'];
 
 /// A scatter plot of a study's cells by two of its columns.
 #[derive(Clone, Debug)]
@@ -30,21 +30,24 @@ pub struct ScatterPlot {
 #[derive(Clone, Debug)]
 pub struct PlotPoint {
     /// The x value: the mean, and the lower and upper bounds of its confidence interval.
-    pub x: [f64; 3],
-    /// The y value, in the same form as `x`.
-    pub y: [f64; 3],
+    pub x_with_ci: [f64; 3],
+    /// The y value, in the same form as `x_with_ci`.
+    pub y_with_ci: [f64; 3],
     /// The cell's marks in the table, the most important first.
     pub marks: String,
     /// The cell's parameter values.
-    pub name: String,
+    pub label: String,
 }
 
 impl ScatterPlot {
     /// Renders the plot for the terminal, indented by two spaces.
-    pub fn text(&self) -> String {
-        let point =
-            |s: &PlotPoint| TextPoint { x: s.x[0], y: s.y[0], mark: s.marks.chars().next() };
-        let points: Vec<TextPoint> = self.points.iter().map(point).collect();
+    pub fn render_text(&self) -> String {
+        let point = |s: &PlotPoint| AsciiPlotPoint {
+            x: s.x_with_ci[0],
+            y: s.y_with_ci[0],
+            mark: s.marks.chars().next(),
+        };
+        let points: Vec<AsciiPlotPoint> = self.points.iter().map(point).collect();
         let picture = render_ascii([&self.axis_labels[0], &self.axis_labels[1]], &points);
         picture.lines().map(|line| format!("  {line}\n")).collect()
     }
@@ -52,7 +55,7 @@ impl ScatterPlot {
 
 /// A point of the terminal plot, which has no confidence intervals.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct TextPoint {
+struct AsciiPlotPoint {
     /// The value on the horizontal axis.
     pub x: f64,
     /// The value on the vertical axis.
@@ -62,26 +65,26 @@ struct TextPoint {
 }
 
 /// Renders `points` as an ASCII plot. `x` and `y` are the axis labels, with units.
-fn render_ascii([x, y]: [&str; 2], points: &[TextPoint]) -> String {
-    let values = |of: fn(&TextPoint) -> f64| points.iter().map(of).collect::<Vec<_>>();
-    let x_axis = Axis::of(&values(|p| p.x), &[]);
-    let y_axis = Axis::of(&values(|p| p.y), &[]);
+fn render_ascii([x, y]: [&str; 2], points: &[AsciiPlotPoint]) -> String {
+    let values = |of: fn(&AsciiPlotPoint) -> f64| points.iter().map(of).collect::<Vec<_>>();
+    let x_axis = Axis::from_values(&values(|p| p.x), &[]);
+    let y_axis = Axis::from_values(&values(|p| p.y), &[]);
     let position = |axis: &Axis, value: f64, length: usize| {
-        (axis.at(value) * (length - 1) as f64).round() as usize
+        (axis.position_of(value) * (length - 1) as f64).round() as usize
     };
-    let mut grid = vec![vec![' '; COLUMNS]; ROWS];
-    let priority = |mark: char| MARKS.iter().position(|known| *known == mark);
+    let mut grid = vec![vec![' '; PLOT_COLUMNS]; PLOT_ROWS];
+    let priority = |mark: char| MARKS_BY_PRIORITY.iter().position(|known| *known == mark);
     for point in points {
-        let mark = point.mark.unwrap_or(UNMARKED);
-        let row = ROWS - 1 - position(&y_axis, point.y, ROWS);
-        let current = &mut grid[row][position(&x_axis, point.x, COLUMNS)];
+        let mark = point.mark.unwrap_or(UNMARKED_SYMBOL);
+        let row = PLOT_ROWS - 1 - position(&y_axis, point.y, PLOT_ROWS);
+        let current = &mut grid[row][position(&x_axis, point.x, PLOT_COLUMNS)];
         if priority(mark) >= priority(*current) {
             *current = mark;
         }
     }
-    let mut y_labels = vec![String::new(); ROWS];
-    for tick in y_axis.ticks(ROWS / 3) {
-        y_labels[ROWS - 1 - position(&y_axis, tick, ROWS)] = tick_label(tick);
+    let mut y_labels = vec![String::new(); PLOT_ROWS];
+    for tick in y_axis.ticks(PLOT_ROWS / 3) {
+        y_labels[PLOT_ROWS - 1 - position(&y_axis, tick, PLOT_ROWS)] = tick_label(tick);
     }
     let gutter = y_labels.iter().map(String::len).max().unwrap_or(0);
     let mut text = format!("{}\n", axis_label(y, &y_axis));
@@ -90,12 +93,12 @@ fn render_ascii([x, y]: [&str; 2], points: &[TextPoint]) -> String {
         text.push_str(format!("{tick:>gutter$} |{row}").trim_end());
         text.push('\n');
     }
-    text.push_str(&format!("{:gutter$} +{}\n", "", "-".repeat(COLUMNS)));
+    text.push_str(&format!("{:gutter$} +{}\n", "", "-".repeat(PLOT_COLUMNS)));
     // Offsets in this line are relative to the lower left corner of the plot.
     let mut x_labels = String::new();
-    for tick in x_axis.ticks(COLUMNS / 10) {
+    for tick in x_axis.ticks(PLOT_COLUMNS / 10) {
         let label = tick_label(tick);
-        let at = position(&x_axis, tick, COLUMNS) + 1;
+        let at = position(&x_axis, tick, PLOT_COLUMNS) + 1;
         let begin = at.saturating_sub(label.len() / 2);
         if x_labels.is_empty() || begin > x_labels.len() {
             x_labels = format!("{x_labels:begin$}{label}");
@@ -103,7 +106,7 @@ fn render_ascii([x, y]: [&str; 2], points: &[TextPoint]) -> String {
     }
     text.push_str(&format!("{:gutter$} {x_labels}\n", ""));
     let name = axis_label(x, &x_axis);
-    text + &format!("{name:>0$}\n", gutter + 2 + COLUMNS)
+    text + &format!("{name:>0$}\n", gutter + 2 + PLOT_COLUMNS)
 }
 
 /// Returns the label of an axis, with a note if the scale is logarithmic.
@@ -125,7 +128,7 @@ mod tests {
 
     #[test]
     fn pareto_front_is_at_the_lower_left() {
-        let point = |x, y, mark| TextPoint { x, y, mark };
+        let point = |x, y, mark| AsciiPlotPoint { x, y, mark };
         let points = [
             point(170.0, 1.2e3, Some('x')),
             point(217.0, 301.0, Some('x')),
@@ -158,7 +161,7 @@ needless_elections /h (log scale)
 
     #[test]
     fn most_important_mark_wins_on_overlap() {
-        let at = |mark| TextPoint { x: 1.0, y: 1.0, mark };
+        let at = |mark| AsciiPlotPoint { x: 1.0, y: 1.0, mark };
         let text = render_ascii(["a", "b"], &[at(Some('>')), at(None), at(Some('x'))]);
         assert!(text.contains('>') && !text.contains('x'), "{text}");
     }
@@ -168,12 +171,12 @@ needless_elections /h (log scale)
         fn plot_has_a_fixed_size(
             points in prop::collection::vec((0.0f64..1e9, prop_oneof![Just(0.0), 0.0f64..1e3]), 0..50),
         ) {
-            let points: Vec<TextPoint> =
-                points.into_iter().map(|(x, y)| TextPoint { x, y, mark: None }).collect();
+            let points: Vec<AsciiPlotPoint> =
+                points.into_iter().map(|(x, y)| AsciiPlotPoint { x, y, mark: None }).collect();
             let text = render_ascii(["a ms", "b /h"], &points);
             prop_assert_eq!(text.lines().count(), 16);
             prop_assert!(text.lines().all(|l| l.chars().count() <= 90 && l.trim_end() == l));
-            prop_assert_eq!(text.contains(UNMARKED), !points.is_empty());
+            prop_assert_eq!(text.contains(UNMARKED_SYMBOL), !points.is_empty());
         }
     }
 }

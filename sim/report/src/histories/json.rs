@@ -1,7 +1,7 @@
 //! The verdict on a history as JSON. The ids of histories and operations are whatever JSON the input has.
 
 use judge::kafka;
-use kernel::histories::Event;
+use kernel::histories::HistoryCheckEvent;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -13,29 +13,29 @@ struct VerdictJson<'a> {
     op: Option<&'a Value>,
     anomalies: Vec<&'a str>,
     #[serde(flatten)]
-    details: Option<Details<'a>>,
+    details: Option<ReportedFieldsJson<'a>>,
 }
 
-/// The fields that only an [`Event::Reported`] has.
+/// The fields that only an [`HistoryCheckEvent::Reported`] has.
 #[derive(Serialize)]
-struct Details<'a> {
+struct ReportedFieldsJson<'a> {
     model: &'a str,
     line: Option<u64>,
     notes: &'a [String],
 }
 
 /// Returns one line of JSON for a verdict, or an empty string for an invalid input line.
-pub fn json(event: Event<'_>) -> String {
+pub fn render_json(event: HistoryCheckEvent<'_>) -> String {
     let line = match event {
-        Event::Judged(history, judgement) => VerdictJson {
+        HistoryCheckEvent::Judged(history, judgement) => VerdictJson {
             id: &history.id,
-            verdict: judgement.verdict.word(),
+            verdict: judgement.verdict.as_str(),
             prefix_events: judgement.prefix_events,
             op: judgement.op.as_ref(),
             anomalies: kafka::names(&judgement.anomalies),
             details: None,
         },
-        Event::Reported(id, report) => {
+        HistoryCheckEvent::Reported(id, report) => {
             let violation = report.violation.as_ref();
             VerdictJson {
                 id,
@@ -43,14 +43,14 @@ pub fn json(event: Event<'_>) -> String {
                 prefix_events: violation.map(|v| v.prefix_events),
                 op: violation.map(|v| &v.op),
                 anomalies: violation.map_or_else(Vec::new, |v| v.anomalies.clone()),
-                details: Some(Details {
-                    model: report.model.word(),
+                details: Some(ReportedFieldsJson {
+                    model: report.model.as_str(),
                     line: violation.and_then(|v| v.line),
                     notes: &report.notes,
                 }),
             }
         }
-        Event::BadLine(_) => return String::new(),
+        HistoryCheckEvent::BadLine(_) => return String::new(),
     };
-    kernel::json::line(&line)
+    kernel::json::to_json_line(&line)
 }

@@ -3,36 +3,36 @@
 
 use judge::recorded::Report;
 use judge::{History, Judgement, Ruling};
-use kernel::histories::{Event, Tally};
+use kernel::histories::{HistoryCheckEvent, HistoryTally};
 use serde_json::Value;
 
-use super::details::{id_text, render_judgement, render_violation, sanitised};
-use crate::table::{row, table};
-use crate::terminal::Paint;
+use super::details::{format_id, render_judgement, render_violation, truncate_and_escape};
+use crate::table::{render_table, table_row};
+use crate::terminal::ColourMode;
 
 /// The maximum number of violations shown in detail, and of notes.
-const DETAILS_MAX: usize = 20;
+const DETAILED_VIOLATIONS_MAX: usize = 20;
 
 /// Collects the verdicts of `judge` and renders them as a table.
 #[derive(Default)]
-pub struct HistoryTable {
+pub struct HistoryVerdictTable {
     rows: Vec<Vec<String>>,
-    details: Vec<String>,
+    violation_details: Vec<String>,
     notes: Vec<String>,
 }
 
-impl HistoryTable {
+impl HistoryVerdictTable {
     /// Adds a row for a verdict. Invalid input lines are ignored.
-    pub fn add(&mut self, event: Event<'_>) {
+    pub fn add(&mut self, event: HistoryCheckEvent<'_>) {
         match event {
-            Event::Judged(history, judgement) => self.add_judgement(history, judgement),
-            Event::Reported(id, report) => self.add_report(id, report),
-            Event::BadLine(_) => {}
+            HistoryCheckEvent::Judged(history, judgement) => self.add_judgement(history, judgement),
+            HistoryCheckEvent::Reported(id, report) => self.add_report(id, report),
+            HistoryCheckEvent::BadLine(_) => {}
         }
     }
 
     fn wants_details(&self, ruling: Ruling) -> bool {
-        ruling == Ruling::Violated && self.details.len() < DETAILS_MAX
+        ruling == Ruling::Violated && self.violation_details.len() < DETAILED_VIOLATIONS_MAX
     }
 
     fn add_row(
@@ -43,7 +43,7 @@ impl HistoryTable {
         events: usize,
     ) {
         let (op, prefix) =
-            failure.map(|(op, n)| (sanitised(&id_text(op), 24), n.to_string())).unzip();
+            failure.map(|(op, n)| (truncate_and_escape(&format_id(op), 24), n.to_string())).unzip();
         let [op, prefix] = [op, prefix].map(|cell| cell.unwrap_or("-".to_string()));
         self.rows.push(vec![id, verdict.to_string(), op, prefix, events.to_string()]);
     }
@@ -52,54 +52,65 @@ impl HistoryTable {
         let wanted = self.wants_details(judgement.verdict);
         let failure = judgement.op.as_ref().zip(judgement.prefix_events);
         self.add_row(
-            sanitised(&id_text(&history.id), 40),
-            judgement.verdict.word(),
+            truncate_and_escape(&format_id(&history.id), 40),
+            judgement.verdict.as_str(),
             failure,
             history.events.len(),
         );
-        self.details.extend(wanted.then(|| render_judgement(history, judgement)));
+        self.violation_details.extend(wanted.then(|| render_judgement(history, judgement)));
     }
 
     fn add_report(&mut self, id: &Value, report: &Report) {
         let wanted = self.wants_details(report.ruling);
         // Keep the end of a long name, because that is where paths differ.
-        let name = id_text(id);
+        let name = format_id(id);
         let name = match name.char_indices().nth_back(37) {
             Some((at @ 3.., _)) => format!("..{}", &name[at..]),
             _ => name,
         };
         let violation = report.violation.as_ref();
         let failure = violation.map(|violation| (&violation.op, violation.prefix_events));
-        self.add_row(sanitised(&name, 40), report.verdict, failure, report.events);
-        self.details
+        self.add_row(truncate_and_escape(&name, 40), report.verdict, failure, report.events);
+        self.violation_details
             .extend(violation.filter(|_| wanted).map(|violation| render_violation(id, violation)));
         for (i, note) in report.notes.iter().enumerate() {
-            let note =
-                if i == 0 { note.clone() } else { format!("{}: {note}", sanitised(&name, 40)) };
-            if !self.notes.contains(&note) && (i == 0 || self.notes.len() < DETAILS_MAX) {
+            let note = if i == 0 {
+                note.clone()
+            } else {
+                format!("{}: {note}", truncate_and_escape(&name, 40))
+            };
+            if !self.notes.contains(&note) && (i == 0 || self.notes.len() < DETAILED_VIOLATIONS_MAX)
+            {
                 self.notes.push(note);
             }
         }
     }
 
     /// Renders the table, the details of violations, the notes and the totals.
-    pub fn render(mut self, tally: &Tally) -> String {
-        let Tally { judged, valid, violated, unknown, bad, .. } = *tally;
-        let mut rows = vec![row(["history", "verdict", "op", "prefix", "events"])];
+    pub fn render(mut self, tally: &HistoryTally) -> String {
+        let HistoryTally {
+            checked,
+            weakly_valid: valid,
+            violated,
+            inconclusive: unknown,
+            bad_lines: bad,
+            ..
+        } = *tally;
+        let mut rows = vec![table_row(["history", "verdict", "op", "prefix", "events"])];
         rows.append(&mut self.rows);
-        let mut text = if judged > 0 { table(rows, 0, Some(3)) } else { String::new() };
-        self.details.iter().for_each(|details| text.push_str(details));
-        let hidden = violated.saturating_sub(self.details.len());
+        let mut text = if checked > 0 { render_table(rows, 0, Some(3)) } else { String::new() };
+        self.violation_details.iter().for_each(|details| text.push_str(details));
+        let hidden = violated.saturating_sub(self.violation_details.len());
         if hidden > 0 {
-            let hidden = host::human::counted(hidden, "more violations");
+            let hidden = host::human::format_count(hidden, "more violations");
             text.push_str(&format!("\n{hidden} not shown in detail\n"));
         }
         if !self.notes.is_empty() {
             text.push_str(&format!("\n{}\n", self.notes.join("\n")));
         }
-        let linearizable = judged - violated - unknown - valid;
+        let linearizable = checked - violated - unknown - valid;
         let valid = if valid > 0 { format!("{valid} valid, ") } else { String::new() };
-        let paint = Paint::stdout();
+        let paint = ColourMode::for_stdout();
         let sum =
             format!("{linearizable} linearizable, {valid}{violated} violated, {unknown} unknown");
         let sum = if violated > 0 { paint.bad(&sum) } else { paint.good(&sum) };

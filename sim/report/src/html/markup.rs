@@ -1,5 +1,5 @@
 //! HTML fragments. Run-time text can become [`Html`] only by being escaped. Tables sort when a
-//! heading is clicked, using the sort key of [`number`] where there is one. Commands get a copy
+//! heading is clicked, using the sort key of [`sortable_number`] where there is one. Commands get a copy
 //! button.
 
 use std::fmt::Write;
@@ -21,14 +21,14 @@ impl Html {
     }
 
     /// Creates an element with attributes and children.
-    pub fn with(
+    pub fn with_attributes(
         tag: &'static str,
         attributes: &[(&'static str, &dyn std::fmt::Display)],
         children: impl IntoIterator<Item = Html>,
     ) -> Html {
         let mut out = format!("<{tag}");
         for (name, value) in attributes {
-            let _ = write!(out, " {name}=\"{}\"", text(&value.to_string()));
+            let _ = write!(out, " {name}=\"{}\"", escaped_text(&value.to_string()));
         }
         let children: Html = children.into_iter().collect();
         Html(format!("{out}>{children}</{tag}>"))
@@ -53,7 +53,7 @@ impl FromIterator<Html> for Html {
 }
 
 /// Escapes text for use in HTML.
-pub fn text(text: &str) -> Html {
+pub fn escaped_text(text: &str) -> Html {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -69,25 +69,28 @@ pub fn text(text: &str) -> Html {
 }
 
 /// Creates a number that is displayed as `label` and sorted by `value`.
-pub fn number(value: f64, label: &str) -> Html {
-    Html(format!("<data value=\"{value}\">{}</data>", text(label)))
+pub fn sortable_number(value: f64, label: &str) -> Html {
+    Html(format!("<data value=\"{value}\">{}</data>", escaped_text(label)))
 }
 
 /// Creates a `pre` element, for text with aligned columns.
 pub fn preformatted(content: &str) -> Html {
-    Html::element("pre", "", [text(content)])
+    Html::element("pre", "", [escaped_text(content)])
 }
 
 /// Creates a shell command with a copy button.
-pub fn command(command_line: &str) -> Html {
-    Html::element("code", "command", [text(command_line)])
+pub fn copyable_command(command_line: &str) -> Html {
+    Html::element("code", "command", [escaped_text(command_line)])
 }
 
 /// Creates a sortable table.
-pub fn table<H: AsRef<str>>(heads: &[H], rows: impl IntoIterator<Item = Vec<Html>>) -> Html {
+pub fn sortable_table<H: AsRef<str>>(
+    heads: &[H],
+    rows: impl IntoIterator<Item = Vec<Html>>,
+) -> Html {
     let mut out = String::from("<div class=\"table\"><table><thead><tr>");
     for head in heads {
-        let _ = write!(out, "<th scope=\"col\">{}</th>", text(head.as_ref()));
+        let _ = write!(out, "<th scope=\"col\">{}</th>", escaped_text(head.as_ref()));
     }
     out.push_str("</tr></thead><tbody>\n");
     for row in rows {
@@ -105,8 +108,8 @@ mod tests {
 
     #[test]
     fn table_escapes_text_and_keeps_sort_keys() {
-        let rows = [vec![text("a<b"), number(1.5, "1.5 ms")]];
-        let html = table(&["key", "time"], rows).to_string();
+        let rows = [vec![escaped_text("a<b"), sortable_number(1.5, "1.5 ms")]];
+        let html = sortable_table(&["key", "time"], rows).to_string();
         assert!(
             html.contains("<td>a&lt;b</td><td><data value=\"1.5\">1.5 ms</data></td>"),
             "{html}"
@@ -116,7 +119,7 @@ mod tests {
     proptest! {
         #[test]
         fn escaped_text_has_no_markup_characters(any in ".*") {
-            let escaped = text(&any).to_string();
+            let escaped = escaped_text(&any).to_string();
             prop_assert!(!escaped.contains(['<', '>', '"', '\'']));
         }
     }

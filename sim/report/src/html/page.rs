@@ -4,16 +4,16 @@
 
 use serde::Serialize;
 
-use super::markup::{Html, text};
+use super::markup::{Html, escaped_text};
 
-const STYLE: &str = include_str!("sheet.css");
-const SCRIPT: &str = include_str!("sheet.js");
+const BASE_CSS: &str = include_str!("sheet.css");
+const BASE_JS: &str = include_str!("sheet.js");
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
                       img-src data:; base-uri 'none'; form-action 'none'";
 
 /// The severity of a verdict, which determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tone {
+pub enum VerdictSeverity {
     /// A success.
     Good,
     /// A warning.
@@ -32,11 +32,11 @@ pub fn embedded_json(value: &impl Serialize) -> String {
 #[derive(Debug)]
 pub struct HtmlPage {
     title: String,
-    badge: Html,
+    verdict_badge: Html,
     intro: Vec<Html>,
     body: Vec<Html>,
     /// Embedded JSON, by element id.
-    data: Vec<(&'static str, String)>,
+    embedded_data: Vec<(&'static str, String)>,
     styles: Vec<&'static str>,
     scripts: Vec<&'static str>,
 }
@@ -46,68 +46,69 @@ impl HtmlPage {
     pub fn new(title: &str) -> HtmlPage {
         HtmlPage {
             title: title.to_string(),
-            badge: Html::default(),
+            verdict_badge: Html::default(),
             intro: Vec::new(),
             body: Vec::new(),
-            data: Vec::new(),
+            embedded_data: Vec::new(),
             styles: Vec::new(),
             scripts: Vec::new(),
         }
     }
 
     /// Sets the verdict that is shown beside the title.
-    pub fn badge(mut self, tone: Tone, word: &str) -> HtmlPage {
+    pub fn with_badge(mut self, tone: VerdictSeverity, word: &str) -> HtmlPage {
         let class = match tone {
-            Tone::Good => "badge good",
-            Tone::Warn => "badge warn",
-            Tone::Bad => "badge bad",
+            VerdictSeverity::Good => "badge good",
+            VerdictSeverity::Warn => "badge warn",
+            VerdictSeverity::Bad => "badge bad",
         };
-        self.badge = Html::element("span", class, [text(word)]);
+        self.verdict_badge = Html::element("span", class, [escaped_text(word)]);
         self
     }
 
     /// Appends an introductory line below the title.
-    pub fn intro(mut self, line: Html) -> HtmlPage {
+    pub fn with_intro(mut self, line: Html) -> HtmlPage {
         self.intro.push(Html::element("p", "", [line]));
         self
     }
 
     /// Appends a section. A section without a heading spans the full page width.
-    pub fn section(mut self, heading: &str, content: Html) -> HtmlPage {
+    pub fn with_section(mut self, heading: &str, content: Html) -> HtmlPage {
         let class = if heading.is_empty() { "wide" } else { "" };
-        let heading = (!heading.is_empty()).then(|| Html::element("h2", "", [text(heading)]));
+        let heading =
+            (!heading.is_empty()).then(|| Html::element("h2", "", [escaped_text(heading)]));
         self.body.push(Html::element("section", class, heading.into_iter().chain([content])));
         self
     }
 
     /// Embeds `value` as JSON, which scripts read with `sheet.data(name)`.
-    pub fn data(mut self, name: &'static str, value: &impl Serialize) -> HtmlPage {
-        self.data.push((name, embedded_json(value)));
+    pub fn with_json_data(mut self, name: &'static str, value: &impl Serialize) -> HtmlPage {
+        self.embedded_data.push((name, embedded_json(value)));
         self
     }
 
     /// Adds a style sheet.
-    pub fn style(mut self, css: &'static str) -> HtmlPage {
+    pub fn with_style(mut self, css: &'static str) -> HtmlPage {
         self.styles.push(css);
         self
     }
 
     /// Adds a script. It runs as a separate module, and finds the shared helpers in `window.sheet`.
-    pub fn script(mut self, js: &'static str) -> HtmlPage {
+    pub fn with_script(mut self, js: &'static str) -> HtmlPage {
         self.scripts.push(js);
         self
     }
 
     /// Renders the complete HTML document.
     pub fn render(&self) -> String {
-        let title = text(&self.title);
-        let styles: String = std::iter::once(&STYLE).chain(&self.styles).copied().collect();
+        let title = escaped_text(&self.title);
+        let styles: String = std::iter::once(&BASE_CSS).chain(&self.styles).copied().collect();
         let script = |js: &&str| format!("<script type=\"module\">\n{js}</script>\n");
-        let scripts: String = std::iter::once(&SCRIPT).chain(&self.scripts).map(script).collect();
+        let scripts: String = std::iter::once(&BASE_JS).chain(&self.scripts).map(script).collect();
         let data = |(name, json): &(&str, String)| {
             format!("<script type=\"application/json\" id=\"{name}\">{json}</script>\n")
         };
-        let data: String = self.data.iter().map(data).collect();
+        let data: String = self.embedded_data.iter().map(data).collect();
         let lead: Html = self.intro.iter().cloned().collect();
         let body: Html = self.body.iter().cloned().collect();
         format!(
@@ -117,7 +118,7 @@ impl HtmlPage {
              <title>{title}</title>\n<style>\n{styles}</style>\n</head>\n<body>\n\
              <header><div class=\"top\"><h1>{title}</h1>{}</div>{lead}</header>\n<main>{body}</main>\n\
              {data}{scripts}</body>\n</html>\n",
-            self.badge
+            self.verdict_badge
         )
     }
 }
@@ -131,7 +132,7 @@ mod tests {
     #[test]
     fn user_text_cannot_close_the_title_or_data_element() {
         let evil = "</title></script><script>alert(1)</script>";
-        let page = HtmlPage::new(evil).data("run", &json!({ evil: evil })).render();
+        let page = HtmlPage::new(evil).with_json_data("run", &json!({ evil: evil })).render();
         assert!(!page.contains("alert(1)</script>"), "{page}");
         let data = page.split("id=\"run\">").nth(1).unwrap().split("</script>").next().unwrap();
         let read: Value = serde_json::from_str(data).unwrap();

@@ -7,48 +7,54 @@ use std::sync::{Arc, Mutex};
 use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::observe::Observer;
-use kernel::outcome::Examined;
-use kernel::parallel::locked;
+use kernel::outcome::OutcomeWithEvidence;
+use kernel::parallel::lock_ignoring_poison;
 
 use super::html;
-use super::record::{History, PerfettoWriter, Recorder, Recording};
+use super::record::{JepsenHistory, PerfettoWriter, RunRecorder, RunRecording};
 use super::text::RunReport;
-use crate::terminal::{Paint, err};
+use crate::terminal::{ColourMode, print_stderr};
 
 /// The requested files of one run.
-pub struct RunFiles<'a> {
-    report: Option<&'a Path>,
-    perfetto: Option<&'a Path>,
-    history: Option<&'a Path>,
+pub struct RunOutputFiles<'a> {
+    html_report_path: Option<&'a Path>,
+    perfetto_path: Option<&'a Path>,
+    history_path: Option<&'a Path>,
     /// `None` if no file was requested.
-    recorder: Option<Arc<Mutex<Recorder>>>,
+    recorder: Option<Arc<Mutex<RunRecorder>>>,
     /// The data for the HTML report, available once the run has ended.
-    recording: Option<Recording>,
+    recording: Option<RunRecording>,
 }
 
-impl<'a> RunFiles<'a> {
+impl<'a> RunOutputFiles<'a> {
     /// Checks that the files can be written, and starts the Perfetto trace.
     pub fn open(
-        report: Option<&'a Path>,
-        perfetto: Option<&'a Path>,
-        history: Option<&'a Path>,
-    ) -> Result<RunFiles<'a>, Error> {
-        if report.is_some() && report == perfetto {
+        html_report_path: Option<&'a Path>,
+        perfetto_path: Option<&'a Path>,
+        history_path: Option<&'a Path>,
+    ) -> Result<RunOutputFiles<'a>, Error> {
+        if html_report_path.is_some() && html_report_path == perfetto_path {
             return Err(Error::usage(
                 "--report and --perfetto name the same file; give each a different one",
             ));
         }
-        report.map_or(Ok(()), |path| check_writable(path, "html"))?;
-        perfetto.map_or(Ok(()), |path| check_writable(path, "json"))?;
-        let trace = perfetto.map(PerfettoWriter::create).transpose()?;
-        history.map_or(Ok(()), |path| check_writable(path, "edn"))?;
-        let recorder = Recorder::of(
-            report.map(|_| Recording::default()),
+        html_report_path.map_or(Ok(()), |path| check_writable(path, "html"))?;
+        perfetto_path.map_or(Ok(()), |path| check_writable(path, "json"))?;
+        let trace = perfetto_path.map(PerfettoWriter::create).transpose()?;
+        history_path.map_or(Ok(()), |path| check_writable(path, "edn"))?;
+        let recorder = RunRecorder::for_outputs(
+            html_report_path.map(|_| RunRecording::default()),
             trace,
-            history.map(|_| History::default()),
+            history_path.map(|_| JepsenHistory::default()),
         );
         let recorder = recorder.map(|recorder| Arc::new(Mutex::new(recorder)));
-        Ok(RunFiles { report, perfetto, history, recorder, recording: None })
+        Ok(RunOutputFiles {
+            html_report_path,
+            perfetto_path,
+            history_path,
+            recorder,
+            recording: None,
+        })
     }
 
     /// The observer that the run needs, if any.
@@ -59,35 +65,38 @@ impl<'a> RunFiles<'a> {
 
     /// Completes the Perfetto trace and writes the history. A history in the run's evidence takes
     /// precedence over the recorded one.
-    pub fn finish(&mut self, run: &mut Examined) -> Result<(), Error> {
+    pub fn finish(&mut self, run: &mut OutcomeWithEvidence) -> Result<(), Error> {
         let Some(recorder) = &self.recorder else { return Ok(()) };
-        let mut recorder = locked(recorder);
+        let mut recorder = lock_ignoring_poison(recorder);
         self.recording = recorder.finish(&run.outcome)?;
-        if let Some(path) = self.perfetto {
-            err(&format!("Perfetto trace written to {}\n", path.display()));
+        if let Some(path) = self.perfetto_path {
+            print_stderr(&format!("Perfetto trace written to {}\n", path.display()));
         }
-        if let Some(path) = self.history {
-            let recorded = || recorder.history.take().and_then(History::edn);
-            let history = run.evidence.history.take().or_else(recorded).ok_or_else(|| {
+        if let Some(path) = self.history_path {
+            let recorded = || recorder.history.take().and_then(JepsenHistory::into_edn);
+            let history = run.evidence.history_edn.take().or_else(recorded).ok_or_else(|| {
                 Error::usage(
                     "--keep-history: the run has no history: no client accessed a key or printed \
                      an operation",
                 )
             })?;
             write_atomically(path, &history)?;
-            err(&format!("history written to {}\n", path.display()));
+            print_stderr(&format!("history written to {}\n", path.display()));
         }
         Ok(())
     }
 
-    /// Writes the HTML report, after [`RunFiles::finish`].
-    pub fn write_report(self, run_report: &RunReport<'_>) -> Result<(), Error> {
-        if let Some((path, recording)) = self.report.zip(self.recording) {
+    /// Writes the HTML report, after [`RunOutputFiles::finish`].
+    pub fn write_html_report(self, run_report: &RunReport<'_>) -> Result<(), Error> {
+        if let Some((path, recording)) = self.html_report_path.zip(self.recording) {
             write_atomically(
                 path,
-                &html::render(&RunReport { paint: Paint::Off, ..run_report.clone() }, recording),
+                &html::render_html_report(
+                    &RunReport { paint: ColourMode::Off, ..run_report.clone() },
+                    recording,
+                ),
             )?;
-            err(&format!("report written to {}\n", path.display()));
+            print_stderr(&format!("report written to {}\n", path.display()));
         }
         Ok(())
     }

@@ -2,108 +2,119 @@
 //! and below them the commands, the metrics and the terminal output. Everything except the
 //! recording has a fixed size limit; the recording is trimmed to the space that is left.
 
-use kernel::evidence::Operation;
+use kernel::evidence::ViolationOperation;
 use kernel::outcome::Verdict;
-use kernel::run::show;
+use kernel::run::format_metric;
 use serde::Serialize;
 
-use crate::glossary::{head, heads};
-use crate::html::{Html, HtmlPage, Tone, command, number, preformatted, table, text};
-use crate::run::record::{Recording, faults};
-use crate::run::text::{RunReport, fault_cells, listed_metrics, verdict_label};
+use crate::glossary::{checked_heading, checked_headings};
+use crate::html::{
+    Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
+    sortable_table,
+};
+use crate::run::record::{RunRecording, faults_with_end_times};
+use crate::run::text::{RunReport, fault_table_cells, listed_metrics, verdict_label};
 use crate::run::timeline;
-use crate::text::{clipped, seconds};
-use host::text::quoted;
+use crate::text::{format_seconds, truncate_with_ellipsis};
+use host::text::shell_quote;
 
 /// The maximum size of the HTML file.
-const BYTES_MAX: usize = 1_990_000;
+const HTML_BYTES_MAX: usize = 1_990_000;
 /// The maximum number of faults drawn above the lanes. If there are more, the first and the last
 /// ones are kept.
-const FAULTS_MAX: usize = 400;
+const DRAWN_FAULTS_MAX: usize = 400;
 /// The length limits of one message, and of the embedded terminal output.
 const MESSAGE_CHARS_MAX: usize = 1_000;
 const OUTPUT_CHARS_MAX: usize = 20_000;
 
 /// Renders the complete HTML document.
-pub fn render(page: &RunReport<'_>, mut recording: Recording) -> String {
-    let terminal_output = preformatted(&clipped(&page.render(), OUTPUT_CHARS_MAX));
-    let sheet = header(page)
-        .section("", Html::placeholder("picture"))
-        .section(const { head("rerun") }, commands(page))
-        .section(const { head("metrics") }, metrics(page))
-        .section(const { head("terminal output") }, terminal_output)
-        .data("run", &outline(page))
-        .style(include_str!("html/run.css"))
-        .script(include_str!("html/run_model.js"))
-        .script(include_str!("html/run_lanes.js"))
-        .script(include_str!("html/run.js"));
-    let free_bytes = BYTES_MAX.saturating_sub(sheet.render().len());
-    sheet.data("film", &recording.trim_to_fit(free_bytes, &page.outcome.violations)).render()
+pub fn render_html_report(page: &RunReport<'_>, mut recording: RunRecording) -> String {
+    let terminal_output = preformatted(&truncate_with_ellipsis(&page.render(), OUTPUT_CHARS_MAX));
+    let sheet = page_with_header(page)
+        .with_section("", Html::placeholder("picture"))
+        .with_section(const { checked_heading("rerun") }, render_rerun_commands(page))
+        .with_section(const { checked_heading("metrics") }, render_metrics_table(page))
+        .with_section(const { checked_heading("terminal output") }, terminal_output)
+        .with_json_data("run", &build_diagram_data(page))
+        .with_style(include_str!("html/run.css"))
+        .with_script(include_str!("html/run_model.js"))
+        .with_script(include_str!("html/run_lanes.js"))
+        .with_script(include_str!("html/run.js"));
+    let free_bytes = HTML_BYTES_MAX.saturating_sub(sheet.render().len());
+    sheet
+        .with_json_data("film", &recording.trim_to_fit(free_bytes, &page.outcome.violations))
+        .render()
 }
 
-fn header(page: &RunReport<'_>) -> HtmlPage {
+fn page_with_header(page: &RunReport<'_>) -> HtmlPage {
     let o = page.outcome;
     let tone = match o.verdict {
-        Verdict::Pass | Verdict::Shown => Tone::Good,
-        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => Tone::Warn,
-        Verdict::Fail | Verdict::Flaky => Tone::Bad,
+        Verdict::Pass | Verdict::Shown => VerdictSeverity::Good,
+        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => VerdictSeverity::Warn,
+        Verdict::Fail | Verdict::Flaky => VerdictSeverity::Bad,
     };
     let class = o.class.map(|class| format!("  {}", class.word())).unwrap_or_default();
-    let sentence = |message: &str| text(&clipped(message, MESSAGE_CHARS_MAX));
-    let changes = Html::element("code", "", [sentence(&page.change_args)]);
+    let sentence =
+        |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
+    let changes = Html::element("code", "", [sentence(&page.override_args)]);
     let explanation = match page.deciding_violation() {
         Some(v) => Html::from_iter([
-            Html::element("strong", "bad", [text(&v.check)]),
-            sentence(&format!(" violated at {}: {}", seconds(v.at_ns), v.text)),
+            Html::element("strong", "bad", [escaped_text(&v.check)]),
+            sentence(&format!(" violated at {}: {}", format_seconds(v.at_ns), v.text)),
         ]),
-        None => sentence(&(page.checked_summary() + &page.inconclusive_reasons())),
+        None => sentence(&(page.render_checked_summary() + &page.render_why_inconclusive())),
     };
     HtmlPage::new(&format!("{}, seed {}", o.scenario, o.seed))
-        .badge(tone, &format!("{}{class}", verdict_label(o.verdict)))
-        .intro(Html::element("span", "soft", [sentence(&page.scenario.head.title.0), changes]))
-        .intro(explanation)
+        .with_badge(tone, &format!("{}{class}", verdict_label(o.verdict)))
+        .with_intro(Html::element("span", "soft", [sentence(&page.scenario.head.title.0), changes]))
+        .with_intro(explanation)
 }
 
-fn commands(page: &RunReport<'_>) -> Html {
+fn render_rerun_commands(page: &RunReport<'_>) -> Html {
     let o = page.outcome;
     let program = page.registry.program();
-    let scenario_arg = quoted(page.scenario_arg);
+    let scenario_arg = shell_quote(page.scenario_arg);
     let verbs: &[&str] = if o.class.is_some() { &["run", "shrink", "cause"] } else { &["run"] };
     let command_for = |verb| {
-        command(&format!("{program} {verb} {scenario_arg} --seed {}{}", o.seed, page.change_args))
+        copyable_command(&format!(
+            "{program} {verb} {scenario_arg} --seed {}{}",
+            o.seed, page.override_args
+        ))
     };
     verbs.iter().map(command_for).collect()
 }
 
 /// Renders the metrics that the scenario lists, beside those of its fix.
-fn metrics(page: &RunReport<'_>) -> Html {
-    let mut columns = const { heads(["metrics", "this run"]) }.to_vec();
-    columns.extend(page.fix.map(|cure| cure.scenario.as_str()));
+fn render_metrics_table(page: &RunReport<'_>) -> Html {
+    let mut columns = const { checked_headings(["metrics", "this run"]) }.to_vec();
+    columns.extend(page.fix_outcome.map(|cure| cure.scenario.as_str()));
     let row = |name: &str| {
-        let values = [page.outcome].into_iter().chain(page.fix).map(|o| o.measure(name));
-        let cells = values.map(|m| m.map_or(text("-"), |m| number(m.number(), &show(m))));
-        [text(name)].into_iter().chain(cells).collect()
+        let values = [page.outcome].into_iter().chain(page.fix_outcome).map(|o| o.measure(name));
+        let cells = values.map(|m| {
+            m.map_or(escaped_text("-"), |m| sortable_number(m.number(), &format_metric(m)))
+        });
+        [escaped_text(name)].into_iter().chain(cells).collect()
     };
     let mut names = listed_metrics(page.scenario);
     if names.is_empty() {
         names.extend(page.outcome.measures.iter().filter(|m| m.value > 0).map(|m| m.name));
     }
-    table(&columns, names.into_iter().map(row))
+    sortable_table(&columns, names.into_iter().map(row))
 }
 
 /// The diagram's data other than the recording. `html/run_model.js` reads it.
 #[derive(Serialize)]
-struct Outline<'a> {
+struct DiagramData<'a> {
     end: u64,
-    story: Vec<TimelineEntry<'a>>,
-    faults: Vec<Fault<'a>>,
-    operations: &'a [Operation],
+    story: Vec<DiagramTimelineEntry<'a>>,
+    faults: Vec<DiagramFault<'a>>,
+    operations: &'a [ViolationOperation],
     faults_left_out: usize,
-    violations: Vec<Violation<'a>>,
+    violations: Vec<DiagramViolation<'a>>,
 }
 
 #[derive(Serialize)]
-struct TimelineEntry<'a> {
+struct DiagramTimelineEntry<'a> {
     at: u64,
     host: &'a str,
     source: &'a str,
@@ -113,7 +124,7 @@ struct TimelineEntry<'a> {
 }
 
 #[derive(Serialize)]
-struct Fault<'a> {
+struct DiagramFault<'a> {
     at: u64,
     until: u64,
     word: &'a str,
@@ -122,7 +133,7 @@ struct Fault<'a> {
 }
 
 #[derive(Serialize)]
-struct Violation<'a> {
+struct DiagramViolation<'a> {
     at: u64,
     word: &'a str,
     hosts: &'a [String],
@@ -130,45 +141,47 @@ struct Violation<'a> {
     about: String,
 }
 
-fn outline<'a>(page: &RunReport<'a>) -> Outline<'a> {
+fn build_diagram_data<'a>(page: &RunReport<'a>) -> DiagramData<'a> {
     let o = page.outcome;
-    let selection = page.select_events(timeline::LINES_MAX);
-    let timeline = selection.lines.iter().map(|at| {
+    let selection = page.select_timeline_events(timeline::TIMELINE_LINES_MAX);
+    let timeline = selection.event_indexes.iter().map(|at| {
         let line = &o.trace[*at];
-        TimelineEntry {
+        DiagramTimelineEntry {
             at: line.at,
             host: &line.host,
             source: line.source,
             word: line.word,
-            text: Recording::text(line.source, &line.text),
+            text: RunRecording::format_event_text(line.source, &line.text),
             loud: selection.highlighted.contains(at),
         }
     });
-    let mut faults: Vec<_> = faults(o).collect();
-    let omitted = faults.len().saturating_sub(FAULTS_MAX);
+    let mut faults: Vec<_> = faults_with_end_times(o).collect();
+    let omitted = faults.len().saturating_sub(DRAWN_FAULTS_MAX);
     if omitted > 0 {
-        faults.drain(FAULTS_MAX / 2..FAULTS_MAX / 2 + omitted);
+        faults.drain(DRAWN_FAULTS_MAX / 2..DRAWN_FAULTS_MAX / 2 + omitted);
     }
     let faults = faults.into_iter().map(|(fault, to_ns)| {
-        let about =
-            Recording::text("fault", fault_cells(fault)[3..].join("; ").trim_matches([';', ' ']));
-        Fault { at: fault.at, until: to_ns, word: &fault.kind, hosts: &fault.hosts, about }
+        let about = RunRecording::format_event_text(
+            "fault",
+            fault_table_cells(fault)[3..].join("; ").trim_matches([';', ' ']),
+        );
+        DiagramFault { at: fault.at, until: to_ns, word: &fault.kind, hosts: &fault.hosts, about }
     });
     let violations = o.violations.iter().map(|v| {
         let check = page.registry.check(v.check.split('(').next().unwrap_or_default());
-        Violation {
+        DiagramViolation {
             at: v.at_ns,
             word: &v.check,
             hosts: &v.hosts,
             claim: check.map(|c| c.about),
-            about: clipped(&v.text, MESSAGE_CHARS_MAX),
+            about: truncate_with_ellipsis(&v.text, MESSAGE_CHARS_MAX),
         }
     });
-    Outline {
+    DiagramData {
         end: o.virtual_ns,
         story: timeline.collect(),
         faults: faults.collect(),
-        operations: &page.evidence.operations,
+        operations: &page.evidence.violation_operations,
         faults_left_out: omitted,
         violations: violations.collect(),
     }

@@ -8,25 +8,32 @@
 use std::collections::BTreeMap;
 
 use kernel::Time;
-use kernel::outcome::{Outcome, Why};
-use kernel::plan::Fired;
+use kernel::outcome::{NoEffectReason, Outcome};
+use kernel::plan::FiredFault;
 
-use crate::text::{grouped, seconds};
+use crate::text::{format_seconds, format_thousands};
 
 /// Returns one line about the faults that never fired, or `None` if all did.
-pub fn unfired(outcome: &Outcome) -> Option<String> {
+pub fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
     let idle: Vec<_> = outcome.idle.iter().filter(|idle| idle.hosts.is_empty()).collect();
     let count_of = |why| idle.iter().filter(|idle| idle.why == why).count() as u64;
     let all = idle.len() as u64;
-    let end = describe_end(outcome);
+    let end = describe_plan_end(outcome);
     let why = match idle.as_slice() {
         [] => return None,
-        [one] if one.why != Why::Late => one.text.clone(),
+        [one] if one.why != NoEffectReason::Late => one.text.clone(),
         [_] => format!("{end}, before it was due"),
-        _ if count_of(Why::Late) == all => format!("{end}, before they were due"),
-        _ if count_of(Why::Nobody) == all => "no host matched their `on` selector".to_string(),
+        _ if count_of(NoEffectReason::Late) == all => format!("{end}, before they were due"),
+        _ if count_of(NoEffectReason::Nobody) == all => {
+            "no host matched their `on` selector".to_string()
+        }
         _ => {
-            let reasons = [Why::Late, Why::NoEvent, Why::Branched, Why::Nobody];
+            let reasons = [
+                NoEffectReason::Late,
+                NoEffectReason::NoEvent,
+                NoEffectReason::Branched,
+                NoEffectReason::Nobody,
+            ];
             format!("{end}; {}", format_reasons(reasons.map(|why| (why.word(), count_of(why)))))
         }
     };
@@ -49,20 +56,22 @@ pub fn no_effect_reasons(outcome: &Outcome) -> String {
 
 /// Formats (reason keyword, number of faults) pairs as a list, omitting zero counts.
 pub fn format_reasons<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
-    let describe = |(why, count): (&str, u64)| format!("{} {}", grouped(count), phrase(why));
+    let describe = |(why, count): (&str, u64)| {
+        format!("{} {}", format_thousands(count), no_effect_phrase(why))
+    };
     let counts = counts.into_iter().filter(|(_, count)| *count > 0);
     counts.map(describe).collect::<Vec<_>>().join(", ")
 }
 
-fn phrase(why: &str) -> &'static str {
+fn no_effect_phrase(why: &str) -> &'static str {
     let phrases = [
-        (Why::Late, "due later"),
-        (Why::NoEvent, "waiting for an event that did not occur"),
-        (Why::Branched, "due outside this branch"),
-        (Why::Nobody, "with no matching host"),
-        (Why::Spared, "prevented by [tolerates]"),
-        (Why::Down, "on hosts that were down"),
-        (Why::Unmet, "with no activity to affect"),
+        (NoEffectReason::Late, "due later"),
+        (NoEffectReason::NoEvent, "waiting for an event that did not occur"),
+        (NoEffectReason::Branched, "due outside this branch"),
+        (NoEffectReason::Nobody, "with no matching host"),
+        (NoEffectReason::Spared, "prevented by [tolerates]"),
+        (NoEffectReason::Down, "on hosts that were down"),
+        (NoEffectReason::Unmet, "with no activity to affect"),
     ];
     phrases.iter().find(|(known, _)| known.word() == why).map_or("for an unknown reason", |p| p.1)
 }
@@ -74,18 +83,18 @@ pub fn heal_time(outcome: &Outcome) -> Option<Time> {
 }
 
 /// Returns how long a fault was active, if it was healed early because the load phase ended.
-pub fn shortened_duration(outcome: &Outcome, fault: &Fired) -> Option<Time> {
+pub fn duration_if_healed_early(outcome: &Outcome, fault: &FiredFault) -> Option<Time> {
     let healed = heal_time(outcome)?;
     let early = fault.at < healed && fault.at.saturating_add(fault.lasts) > healed;
     (early && fault.lasts > 0).then(|| healed - fault.at)
 }
 
 /// Describes when the remaining faults of the plan were dropped, with the time if it is known.
-fn describe_end(outcome: &Outcome) -> String {
+fn describe_plan_end(outcome: &Outcome) -> String {
     match heal_time(outcome) {
-        Some(at) => format!("the load ended at {}", seconds(at)),
+        Some(at) => format!("the load ended at {}", format_seconds(at)),
         None if outcome.class.is_some() => {
-            format!("the run ended at {}", seconds(outcome.virtual_ns))
+            format!("the run ended at {}", format_seconds(outcome.virtual_ns))
         }
         None => "the load had ended".to_string(),
     }

@@ -1,30 +1,30 @@
 //! A run as JSON. `sim/docs/output.md` describes every field.
 
-use kernel::origin::Origin;
-use kernel::outcome::{Examined, exit};
-use kernel::replay::Replay;
+use kernel::origin::RunOrigin;
+use kernel::outcome::{OutcomeWithEvidence, exit};
+use kernel::replay::ReplayComparison;
 use kernel::result::SeedResult;
 use kernel::scenario::Scenario;
 use serde::Serialize;
 
 /// The run as one line of JSON.
-pub fn line(
+pub fn render_json(
     scenario: &Scenario,
-    run: &Examined,
-    fix: Option<&Examined>,
-    replay: Option<&Replay>,
+    run: &OutcomeWithEvidence,
+    fix: Option<&OutcomeWithEvidence>,
+    replay: Option<&ReplayComparison>,
 ) -> String {
     #[derive(Serialize)]
     struct RunJson<'a> {
         #[serde(flatten)]
         result: SeedResult,
         #[serde(skip_serializing_if = "Option::is_none")]
-        origin: Option<Origin>,
+        origin: Option<RunOrigin>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        replay: Option<&'a Replay>,
+        replay: Option<&'a ReplayComparison>,
     }
     let mut result = SeedResult::of(run);
     result.cure = fix.map(|fix| Box::new(SeedResult::of(fix)));
-    let origin = (result.exit_code() != exit::OK).then(|| Origin::current(scenario));
-    kernel::json::line(&RunJson { result, origin, replay })
+    let origin = (result.exit_code() != exit::OK).then(|| RunOrigin::current(scenario));
+    kernel::json::to_json_line(&RunJson { result, origin, replay })
 }

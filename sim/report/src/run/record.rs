@@ -1,5 +1,5 @@
-//! Records a run as it executes: a size-limited [`Recording`] for the HTML report, a complete
-//! Perfetto trace, and a [`History`] of client operations for external checkers. The first two
+//! Records a run as it executes: a size-limited [`RunRecording`] for the HTML report, a complete
+//! Perfetto trace, and a [`JepsenHistory`] of client operations for external checkers. The first two
 //! receive the simulator's observer events, and the time spans that `spans` derives from them.
 
 mod buffer;
@@ -12,64 +12,64 @@ use kernel::Time;
 use kernel::observe::{Observer, RunActivity};
 use kernel::outcome::Outcome;
 
-pub use history::History;
+pub use history::JepsenHistory;
 pub use perfetto::PerfettoWriter;
-pub use recording::Recording;
-use spans::Spans;
-pub use spans::faults;
+pub use recording::RunRecording;
+use spans::SpanBuilder;
+pub use spans::faults_with_end_times;
 
 use kernel::error::Error;
 
 /// The observer of the `run` command. It forwards events to the requested outputs.
 #[derive(Default)]
-pub struct Recorder {
-    spans: Spans,
-    recording: Option<Recording>,
+pub struct RunRecorder {
+    span_builder: SpanBuilder,
+    recording: Option<RunRecording>,
     perfetto: Option<PerfettoWriter>,
     /// The history of client operations, until the caller takes it.
-    pub history: Option<History>,
+    pub history: Option<JepsenHistory>,
 }
 
-impl Recorder {
+impl RunRecorder {
     /// Creates a recorder, or returns `None` if no output was requested.
-    pub fn of(
-        recording: Option<Recording>,
+    pub fn for_outputs(
+        recording: Option<RunRecording>,
         perfetto: Option<PerfettoWriter>,
-        history: Option<History>,
-    ) -> Option<Recorder> {
+        history: Option<JepsenHistory>,
+    ) -> Option<RunRecorder> {
         let wanted = recording.is_some() || perfetto.is_some() || history.is_some();
-        wanted.then(|| Recorder { recording, perfetto, history, ..Recorder::default() })
+        wanted.then(|| RunRecorder { recording, perfetto, history, ..RunRecorder::default() })
     }
 
     /// Ends all open spans, completes the Perfetto trace, and returns the recording.
-    pub fn finish(&mut self, outcome: &Outcome) -> Result<Option<Recording>, Error> {
-        self.spans.end_all(outcome.virtual_ns);
+    pub fn finish(&mut self, outcome: &Outcome) -> Result<Option<RunRecording>, Error> {
+        self.span_builder.end_all(outcome.virtual_ns);
         self.flush_spans();
         self.perfetto.take().map(|perfetto| perfetto.finish(outcome)).transpose()?;
         Ok(self.recording.take())
     }
 
     fn flush_spans(&mut self) {
-        for span in self.spans.ended.drain(..) {
+        for span in self.span_builder.ended.drain(..) {
             if let Some(perfetto) = &mut self.perfetto {
-                perfetto.span(&span);
+                perfetto.write_span(&span);
             }
             if let Some(recording) = &mut self.recording {
-                recording.span(span);
+                recording.record_span(span);
             }
         }
     }
 }
 
-impl Observer for Recorder {
+impl Observer for RunRecorder {
     fn begin(&mut self, hosts: &[&str], nodes: usize) {
         self.recording.iter_mut().for_each(|recording| recording.begin(hosts, nodes));
         self.perfetto.iter_mut().for_each(|perfetto| perfetto.begin(hosts, nodes));
     }
 
     fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
-        self.history.iter_mut().for_each(|history| history.see(at_ns, seen));
-        self.spans.see(at_ns, seen);
+        self.history.iter_mut().for_each(|history| history.record_activity(at_ns, seen));
+        self.span_builder.record_activity(at_ns, seen);
         self.flush_spans();
         if !spans::is_covered_by_span(seen) {
             self.recording.iter_mut().for_each(|recording| recording.see(at_ns, seen));

@@ -9,32 +9,32 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use kernel::check::{FinalFault, Measure};
-use kernel::claims::Simulated;
-use kernel::diagnosis::Diagnosis;
-use kernel::evidence::Evidence;
-use kernel::outcome::{Class, Outcome, SymptomResult, Verdict, Violation, exit};
-use kernel::plan::Fired;
+use kernel::claims::SimulatedQuantity;
+use kernel::diagnosis::FinalFaultDiagnosis;
+use kernel::evidence::CheckEvidence;
+use kernel::outcome::{FailureClass, Outcome, SymptomResult, Verdict, Violation, exit};
+use kernel::plan::FiredFault;
 use kernel::registry::Registry;
-use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, show};
+use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric};
 use kernel::scenario::{Scenario, Symptom};
 
-use crate::glossary::{head, heads};
+use crate::glossary::{checked_heading, checked_headings};
 use crate::run::idle;
 use crate::run::timeline;
-use crate::table::{row, table, with_row_notes, wrapped};
-use crate::terminal::Paint;
-use crate::text::{grouped, humanise_units, seconds};
-use host::text::quoted;
-use kernel::origin::Origin;
+use crate::table::{render_table, table_row, with_row_notes, wrap_text};
+use crate::terminal::ColourMode;
+use crate::text::{format_seconds, format_thousands, humanise_units};
+use host::text::shell_quote;
+use kernel::origin::RunOrigin;
 use kernel::session::Session;
 
-pub(crate) use evidence::labelled;
+pub(crate) use evidence::format_labelled;
 
 /// The default for runs whose evidence was not kept.
-static NO_EVIDENCE: LazyLock<Evidence> = LazyLock::new(Evidence::default);
+static NO_EVIDENCE: LazyLock<CheckEvidence> = LazyLock::new(CheckEvidence::default);
 
 /// The column at which the verdict starts in the first line.
-const VERDICT_AT: usize = 82;
+const VERDICT_COLUMN: usize = 82;
 
 /// A run's outcome, with the context needed to render it.
 #[derive(Clone)]
@@ -46,23 +46,23 @@ pub struct RunReport<'a> {
     /// The registry, for the descriptions of checks and the program's name.
     pub registry: &'a Registry,
     /// The command-line options that modified the scenario.
-    pub change_args: String,
+    pub override_args: String,
     /// The result of the run.
     pub outcome: &'a Outcome,
     /// The evidence for the verdict.
-    pub evidence: &'a Evidence,
+    pub evidence: &'a CheckEvidence,
     /// The result of rerunning the seed without the final fault.
-    pub diagnosis: Option<Diagnosis>,
+    pub final_fault_diagnosis: Option<FinalFaultDiagnosis>,
     /// The result of the scenario's fix (`shows.cure`) with the same seed.
-    pub fix: Option<&'a Outcome>,
+    pub fix_outcome: Option<&'a Outcome>,
     /// Whether to use colours.
-    pub paint: Paint,
+    pub paint: ColourMode,
     /// Whether to print the digest. Golden files mask it.
-    pub digest: Digest,
+    pub digest_display: DigestDisplay,
     /// Whether the trace is printed after the report.
     pub with_trace: bool,
     /// Which metrics to print.
-    pub metrics: MetricFilter,
+    pub metric_filter: MetricFilter,
 }
 
 /// Which of a run's metrics are printed.
@@ -85,13 +85,13 @@ pub fn listed_metrics(scenario: &Scenario) -> Vec<&str> {
     }
     for row in &scenario.claims.rows {
         match &row.simulated {
-            Simulated::Measure(name, _) => names.push(name),
-            Simulated::Order(of, _) => {
+            SimulatedQuantity::Measure(name, _) => names.push(name),
+            SimulatedQuantity::Order(of, _) => {
                 names.extend(
                     of.iter().filter(|(other, _)| other.is_none()).map(|(_, n)| n.as_str()),
                 );
             }
-            Simulated::Setting(_) => {}
+            SimulatedQuantity::Setting(_) => {}
         }
     }
     let mut seen = BTreeSet::new();
@@ -101,7 +101,7 @@ pub fn listed_metrics(scenario: &Scenario) -> Vec<&str> {
 
 /// Whether the digest is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Digest {
+pub enum DigestDisplay {
     /// Print the first 12 digits.
     Shown,
     /// Omit the digest and the build, which change with every code change.
@@ -120,34 +120,37 @@ impl<'a> RunReport<'a> {
             scenario_arg,
             scenario,
             registry: session.registry,
-            change_args: String::new(),
+            override_args: String::new(),
             outcome,
             evidence: &NO_EVIDENCE,
-            diagnosis: None,
-            fix: None,
-            paint: Paint::stdout(),
-            digest: Digest::Shown,
+            final_fault_diagnosis: None,
+            fix_outcome: None,
+            paint: ColourMode::for_stdout(),
+            digest_display: DigestDisplay::Shown,
             with_trace: false,
-            metrics: MetricFilter::All,
+            metric_filter: MetricFilter::All,
         }
     }
 
     /// Renders the report.
     pub fn render(&self) -> String {
-        let mut parts = vec![self.header()];
+        let mut parts = vec![self.render_header()];
         if let Some(violation) = self.deciding_violation() {
-            parts.push(self.violation(violation));
+            parts.push(self.render_violation(violation));
         }
-        parts.extend(self.symptoms());
-        parts.extend(evidence::operations(self.evidence));
-        parts.extend(self.plan());
-        parts.extend(self.timeline(timeline::LINES_MAX).map(|story| story + &self.omitted_hint()));
+        parts.extend(self.render_symptoms());
+        parts.extend(evidence::render_involved_ops(self.evidence));
+        parts.extend(self.render_fault_plan());
+        parts.extend(
+            self.render_timeline(timeline::TIMELINE_LINES_MAX)
+                .map(|story| story + &self.render_omitted_hint()),
+        );
         parts.extend(
             self.deciding_violation()
-                .and_then(|violation| evidence::last_output(self.outcome, violation)),
+                .and_then(|violation| evidence::render_last_output(self.outcome, violation)),
         );
-        parts.extend(self.metrics_table());
-        parts.push(self.footer());
+        parts.extend(self.render_metrics_table());
+        parts.push(self.render_footer());
         parts.join("\n")
     }
 
@@ -157,33 +160,33 @@ impl<'a> RunReport<'a> {
         if !self.with_trace {
             return page;
         }
-        format!("{page}\n{}", timeline::render_all(&self.outcome.trace, self.paint))
+        format!("{page}\n{}", timeline::render_full_trace(&self.outcome.trace, self.paint))
     }
 
     /// Renders how much was checked, and which violations were excused.
-    pub(crate) fn checked_summary(&self) -> String {
-        evidence::checked_summary(self.outcome, self.evidence, self.paint)
+    pub(crate) fn render_checked_summary(&self) -> String {
+        evidence::render_checked_summary(self.outcome, self.evidence, self.paint)
     }
 
     /// Renders why the run is `vacuous` or `unknown`.
-    pub(crate) fn inconclusive_reasons(&self) -> String {
-        evidence::inconclusive_reasons(self.outcome, self.evidence)
+    pub(crate) fn render_why_inconclusive(&self) -> String {
+        evidence::render_why_inconclusive(self.outcome, self.evidence)
     }
 
     /// Renders only the start of the report: the verdict, and the violation that decided it.
-    pub fn opening(&self) -> String {
-        let violation = self.deciding_violation().map(|v| self.violation(v));
-        std::iter::once(self.header()).chain(violation).collect::<Vec<_>>().join("\n")
+    pub fn render_opening(&self) -> String {
+        let violation = self.deciding_violation().map(|v| self.render_violation(v));
+        std::iter::once(self.render_header()).chain(violation).collect::<Vec<_>>().join("\n")
     }
 
-    fn header(&self) -> String {
+    fn render_header(&self) -> String {
         let o = self.outcome;
-        let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.change_args);
+        let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.override_args);
         let left = left.trim_end();
-        let verdict = verdict(o, self.paint);
+        let verdict = coloured_verdict(o, self.paint);
         let title = &self.scenario.head.title.0;
-        let checked = self.checked_summary();
-        let mut head = format!("{left:<VERDICT_AT$}  {verdict}\n{checked}\n  {title}\n");
+        let checked = self.render_checked_summary();
+        let mut head = format!("{left:<VERDICT_COLUMN$}  {verdict}\n{checked}\n  {title}\n");
         let scale = self.scenario.head.scale;
         if scale > 1 {
             head.push_str(&format!(
@@ -191,7 +194,7 @@ impl<'a> RunReport<'a> {
                  use --set scale=1 for full size\n"
             ));
         }
-        match self.inconclusive_reasons().as_str() {
+        match self.render_why_inconclusive().as_str() {
             "" => head,
             reasons => format!("{head}\n{reasons}"),
         }
@@ -207,7 +210,7 @@ impl<'a> RunReport<'a> {
         self.outcome.violations.iter().find(|v| !expected(&v.check))
     }
 
-    fn violation(&self, v: &Violation) -> String {
+    fn render_violation(&self, v: &Violation) -> String {
         let word = v.check.split('(').next().unwrap_or_default();
         let description = match self.registry.check(word) {
             Some(check) => format!("  {}: {}\n", self.paint.bold(&v.check), check.about),
@@ -220,9 +223,9 @@ impl<'a> RunReport<'a> {
             many => format!("  also violated: {}\n", many.join(", ")),
         };
         let diagnosis = self
-            .diagnosis
+            .final_fault_diagnosis
             .as_ref()
-            .map_or(String::new(), |d| wrapped(&describe_diagnosis(d), 2, 100));
+            .map_or(String::new(), |d| wrap_text(&describe_diagnosis(d), 2, 100));
         format!("{description}{}{also}{diagnosis}", violation_message(v, 2))
     }
 
@@ -234,21 +237,21 @@ impl<'a> RunReport<'a> {
         violations.iter().find(|v| *symptom == Symptom::Violates(v.check.clone()))
     }
 
-    fn symptoms(&self) -> Option<String> {
+    fn render_symptoms(&self) -> Option<String> {
         let seen = &self.outcome.shown;
         let mut rows = Vec::new();
         for s in seen {
             let holds =
                 if s.holds { self.paint.warn("present") } else { self.paint.dim("missing") };
-            rows.push(row([&s.symptom, &s.value, &holds]));
+            rows.push(table_row([&s.symptom, &s.value, &holds]));
         }
         let sentence =
             |s| self.symptom_violation(s).map_or(String::new(), |v| violation_message(v, 6));
-        let text = with_row_notes(&table(rows, 4, None), seen.iter().map(sentence));
-        (!seen.is_empty()).then(|| format!("  {}\n{text}", const { head("symptoms") }))
+        let text = with_row_notes(&render_table(rows, 4, None), seen.iter().map(sentence));
+        (!seen.is_empty()).then(|| format!("  {}\n{text}", const { checked_heading("symptoms") }))
     }
 
-    fn plan(&self) -> Option<String> {
+    fn render_fault_plan(&self) -> Option<String> {
         let o = self.outcome;
         let planned: u64 = o.faults.iter().map(|f| f.drawn).sum();
         if planned == 0 {
@@ -263,21 +266,22 @@ impl<'a> RunReport<'a> {
             ineffective => text.push_str(&format!(" ({ineffective} with no effect)")),
         }
         text.push('\n');
-        if let Some(idle) = idle::unfired(o) {
+        if let Some(idle) = idle::describe_unfired_faults(o) {
             text.push_str(&format!("    {}\n", self.paint.warn(&idle)));
         }
         if !rows.is_empty() {
-            text.push_str(&table(rows, 4, None));
+            text.push_str(&render_table(rows, 4, None));
         }
         Some(text)
     }
 
     /// Returns the table row of a fired fault, with a note if it had no effect or was healed early.
-    fn fault_row(&self, index: usize, line: &Fired) -> Vec<String> {
-        let mut cells = fault_cells(line);
+    fn fault_row(&self, index: usize, line: &FiredFault) -> Vec<String> {
+        let mut cells = fault_table_cells(line);
         let idle = self.outcome.idle.iter().find(|idle| idle.fired == Some(index));
         let no_effect = idle.map(|idle| format!("no effect: {}", idle.text));
-        let active_ms = idle::shortened_duration(self.outcome, line).map(host::unit::millis);
+        let active_ms =
+            idle::duration_if_healed_early(self.outcome, line).map(host::unit::show_millis);
         let healed_early = active_ms.map(|ms| format!("healed after {ms} ms, when the load ended"));
         if let Some(note) = no_effect.or(healed_early) {
             let last = cells.last_mut().expect("a fault's row is not empty");
@@ -288,31 +292,38 @@ impl<'a> RunReport<'a> {
 
     /// Renders the timeline with at most `max_lines` events, or returns `None` if there is no
     /// trace.
-    pub(crate) fn timeline(&self, max_lines: usize) -> Option<String> {
+    pub(crate) fn render_timeline(&self, max_lines: usize) -> Option<String> {
         let trace = &self.outcome.trace;
-        (!trace.is_empty())
-            .then(|| timeline::render(trace, &self.select_events(max_lines), self.paint))
+        (!trace.is_empty()).then(|| {
+            timeline::render_timeline(trace, &self.select_timeline_events(max_lines), self.paint)
+        })
     }
 
     /// Selects the events of the trace that form the timeline.
-    pub(crate) fn select_events(&self, max_lines: usize) -> timeline::Selection {
+    pub(crate) fn select_timeline_events(&self, max_lines: usize) -> timeline::TimelineSelection {
         let trace = &self.outcome.trace;
         match self.deciding_violation() {
-            _ if !self.evidence.operations.is_empty() => {
-                timeline::around_operations(trace, &self.evidence.operations, max_lines)
+            _ if !self.evidence.violation_operations.is_empty() => {
+                timeline::select_around_operations(
+                    trace,
+                    &self.evidence.violation_operations,
+                    max_lines,
+                )
             }
-            Some(violation) => timeline::before_violation(trace, violation, max_lines),
-            None if self.scenario.shows.is_some() => timeline::around_election(trace, max_lines),
-            None => timeline::around_fault(trace, max_lines),
+            Some(violation) => timeline::select_before_violation(trace, violation, max_lines),
+            None if self.scenario.shows.is_some() => {
+                timeline::select_around_election(trace, max_lines)
+            }
+            None => timeline::select_around_fault(trace, max_lines),
         }
     }
 
     /// Renders a hint about the events that the timeline omits.
-    fn omitted_hint(&self) -> String {
-        let shown = self.select_events(timeline::LINES_MAX).lines.len();
+    fn render_omitted_hint(&self) -> String {
+        let shown = self.select_timeline_events(timeline::TIMELINE_LINES_MAX).event_indexes.len();
         match self.outcome.trace.len() - shown {
             omitted if omitted > 0 && !self.with_trace => {
-                let more = host::human::counted(omitted, "more events");
+                let more = host::human::format_count(omitted, "more events");
                 let line = format!("... {more}; use --trace short to see them");
                 format!("{:2$}{}\n", "", self.paint.dim(&line), timeline::LEGEND_INDENT)
             }
@@ -321,36 +332,36 @@ impl<'a> RunReport<'a> {
     }
 
     /// Renders the metrics that the scenario lists, followed by all other nonzero ones.
-    fn metrics_table(&self) -> Option<String> {
+    fn render_metrics_table(&self) -> Option<String> {
         let o = self.outcome;
         let listed = listed_metrics(self.scenario);
         let first = listed.iter().filter_map(|name| o.measure(name));
-        let fix_metric = |name: &str| self.fix.and_then(|c| c.measure(name));
+        let fix_metric = |name: &str| self.fix_outcome.and_then(|c| c.measure(name));
         let zero = |m: &Measure| m.value == 0 && fix_metric(m.name).is_none_or(|c| c.value == 0);
-        let all = self.metrics == MetricFilter::All;
+        let all = self.metric_filter == MetricFilter::All;
         let rest = o.measures.iter().filter(|m| all && !listed.contains(&m.name) && !zero(m));
-        let mut rows = vec![row(const { heads(["metrics", "this run"]) })];
-        if let Some(fix) = self.fix {
+        let mut rows = vec![table_row(const { checked_headings(["metrics", "this run"]) })];
+        if let Some(fix) = self.fix_outcome {
             rows[0].push(fix.scenario.clone());
         }
         for m in first.chain(rest) {
-            let mut cells = row([m.name, &show(m)]);
-            if self.fix.is_some() {
-                cells.push(fix_metric(m.name).map_or("-".to_string(), show));
+            let mut cells = table_row([m.name, &format_metric(m)]);
+            if self.fix_outcome.is_some() {
+                cells.push(fix_metric(m.name).map_or("-".to_string(), format_metric));
             }
             rows.push(cells);
         }
-        if let Some(fix) = self.fix {
-            rows.push(row([
-                const { head("verdict") },
+        if let Some(fix) = self.fix_outcome {
+            rows.push(table_row([
+                const { checked_heading("verdict") },
                 &uncoloured_verdict(self.outcome),
                 &uncoloured_verdict(fix),
             ]));
         }
-        (rows.len() > 1).then(|| table(rows, 2, Some(1)))
+        (rows.len() > 1).then(|| render_table(rows, 2, Some(1)))
     }
 
-    fn footer(&self) -> String {
+    fn render_footer(&self) -> String {
         let o = self.outcome;
         let mut text = String::new();
         let sometimes: Vec<String> =
@@ -358,26 +369,26 @@ impl<'a> RunReport<'a> {
         if !sometimes.is_empty() {
             text.push_str(&format!("  sometimes  {}\n", sometimes.join(", ")));
         }
-        let digest = match self.digest {
-            Digest::Shown => &o.digest[..12.min(o.digest.len())],
-            Digest::Masked => "(masked)",
+        let digest = match self.digest_display {
+            DigestDisplay::Shown => &o.digest[..12.min(o.digest.len())],
+            DigestDisplay::Masked => "(masked)",
         };
         text.push_str(&format!(
             "  cost       {} virtual time, {} events, {} polls ({} of virtual time); digest \
              {digest}\n",
-            seconds(o.virtual_ns),
-            grouped(o.events),
-            grouped(o.polls),
-            percent(o.poll_tax_ppm),
+            format_seconds(o.virtual_ns),
+            format_thousands(o.events),
+            format_thousands(o.polls),
+            format_ppm_as_percent(o.poll_tax_ppm),
         ));
         text.push_str(&self.poll_overhead_warning());
-        if o.exit_code() != exit::OK && self.digest == Digest::Shown {
-            text.push_str(&format!("  origin     {}\n", Origin::current(self.scenario)));
+        if o.exit_code() != exit::OK && self.digest_display == DigestDisplay::Shown {
+            text.push_str(&format!("  origin     {}\n", RunOrigin::current(self.scenario)));
         }
         let program = self.registry.program();
-        let scenario_arg = quoted(self.scenario_arg);
+        let scenario_arg = shell_quote(self.scenario_arg);
         let seed = o.seed;
-        let change_args = &self.change_args;
+        let change_args = &self.override_args;
         text.push_str(&format!(
             "  rerun      {program} run {scenario_arg} --seed {seed}{change_args} --trace full\n"
         ));
@@ -390,7 +401,7 @@ impl<'a> RunReport<'a> {
     }
 
     fn poll_overhead_warning(&self) -> String {
-        let overhead = percent(self.outcome.poll_tax_ppm);
+        let overhead = format_ppm_as_percent(self.outcome.poll_tax_ppm);
         let line = match self.outcome.poll_tax_ppm {
             ppm if ppm > POLL_OVERHEAD_MAX_PPM => self.paint.bad(&format!(
                 "polls took {overhead} of virtual time: the measured times are not valid"
@@ -405,33 +416,36 @@ impl<'a> RunReport<'a> {
 }
 
 /// Formats parts per million as a percentage with two decimals.
-pub fn percent(ppm: u64) -> String {
+pub fn format_ppm_as_percent(ppm: u64) -> String {
     format!("{}.{:02}%", ppm / 10_000, ppm / 100 % 100)
 }
 
 /// Renders the time and the message of a violation.
 fn violation_message(v: &Violation, indent: usize) -> String {
-    wrapped(&format!("violated at {}: {}", seconds(v.at_ns), v.text), indent, 100)
+    wrap_text(&format!("violated at {}: {}", format_seconds(v.at_ns), v.text), indent, 100)
 }
 
 /// Describes the result of rerunning the seed without the final fault.
-fn describe_diagnosis(diagnosis: &Diagnosis) -> String {
+fn describe_diagnosis(diagnosis: &FinalFaultDiagnosis) -> String {
     let is_crash = matches!(diagnosis.final_fault, FinalFault::Crash);
     let fault = if is_crash { "crash" } else { "power loss" };
-    match &diagnosis.violation {
+    match &diagnosis.replay_violation {
         Some(violation) => {
             let kind = violation.text.split(';').next().unwrap_or_default();
             format!(
                 "The seed also fails without the final {fault}. With `--final-fault none`: {kind}."
             )
         }
-        None if diagnosis.verdict == Verdict::Pass => {
+        None if diagnosis.replay_verdict == Verdict::Pass => {
             format!(
                 "The final {fault} of all hosts causes the failure: with `--final-fault none` \
                  the seed passes."
             )
         }
-        None => format!("With `--final-fault none` the verdict is `{}`.", diagnosis.verdict.word()),
+        None => format!(
+            "With `--final-fault none` the verdict is `{}`.",
+            diagnosis.replay_verdict.word()
+        ),
     }
 }
 
@@ -444,9 +458,9 @@ fn uncoloured_verdict(outcome: &Outcome) -> String {
     verdict_label(outcome.verdict)
 }
 
-fn verdict(outcome: &Outcome, paint: Paint) -> String {
+fn coloured_verdict(outcome: &Outcome, paint: ColourMode) -> String {
     let word = verdict_label(outcome.verdict);
-    let class = outcome.class.map(Class::word);
+    let class = outcome.class.map(FailureClass::word);
     let text = class.map_or(word.clone(), |class| format!("{word}  {class}"));
     match outcome.verdict {
         Verdict::Pass | Verdict::Shown => paint.good(&text),
@@ -456,23 +470,23 @@ fn verdict(outcome: &Outcome, paint: Paint) -> String {
 }
 
 /// Returns the table cells of a fired fault: time, kind, hosts, trigger and details.
-pub(crate) fn fault_cells(f: &Fired) -> Vec<String> {
+pub(crate) fn fault_table_cells(f: &FiredFault) -> Vec<String> {
     let params: Vec<String> =
         f.params.iter().map(|(k, v)| format!("{k} {}", humanise_units(v))).collect();
     let mut last = params.join(", ");
     if f.lasts > 0 {
-        let lasts = format!("for {} ms", host::unit::millis(f.lasts));
+        let lasts = format!("for {} ms", host::unit::show_millis(f.lasts));
         last = if last.is_empty() { lasts } else { format!("{lasts}, {last}") };
     }
     let data_loss = describe_data_loss(f);
     if !data_loss.is_empty() {
         last = [last, data_loss].join("   ").trim_start().to_string();
     }
-    row([&seconds(f.at), &f.kind, &f.hosts.join(","), &f.trigger, &last])
+    table_row([&format_seconds(f.at), &f.kind, &f.hosts.join(","), &f.trigger, &last])
 }
 
 /// Describes the unsynced file data that a power loss discarded. Empty if nothing was unsynced.
-fn describe_data_loss(f: &Fired) -> String {
+fn describe_data_loss(f: &FiredFault) -> String {
     let files: Vec<_> = f.survivors.iter().flat_map(|(_, files)| files).collect();
     if files.is_empty() {
         return String::new();
@@ -481,7 +495,7 @@ fn describe_data_loss(f: &Fired) -> String {
         .iter()
         .filter(|s| s.kept_bytes < s.dirty_bytes && !s.path.is_empty())
         .map(|s| {
-            let bytes = host::human::counted(s.dirty_bytes - s.kept_bytes, "bytes");
+            let bytes = host::human::format_count(s.dirty_bytes - s.kept_bytes, "bytes");
             format!("{bytes} of {}", s.path)
         })
         .collect();
@@ -489,7 +503,10 @@ fn describe_data_loss(f: &Fired) -> String {
         [] => "no file data lost".to_string(),
         [one] => format!("lost {one}"),
         [one, rest @ ..] => {
-            format!("lost {one}, and data of {}", host::human::counted(rest.len(), "other files"))
+            format!(
+                "lost {one}, and data of {}",
+                host::human::format_count(rest.len(), "other files")
+            )
         }
     }
 }

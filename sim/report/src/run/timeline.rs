@@ -10,45 +10,50 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::Weight;
-use kernel::evidence::Operation;
-use kernel::outcome::{Line, Violation};
+use host::EventWeight;
+use kernel::evidence::ViolationOperation;
+use kernel::outcome::{RunTraceLine, Violation};
 
-use crate::terminal::Paint;
-use crate::text::{humanise_units, instant};
+use crate::terminal::ColourMode;
+use crate::text::{format_timestamp, humanise_units};
 
 /// The maximum number of lines in a timeline.
-pub const LINES_MAX: usize = 20;
-/// How many of the `LINES_MAX` lines are reserved for earlier events of the violating host, however
+pub const TIMELINE_LINES_MAX: usize = 20;
+/// How many of the `TIMELINE_LINES_MAX` lines are reserved for earlier events of the violating host, however
 /// old.
-const CULPRIT_LINES_MAX: usize = 8;
-/// How many of the `LINES_MAX` lines precede the election, or the fault, on which a timeline
+const VIOLATING_HOST_LINES_MAX: usize = 8;
+/// How many of the `TIMELINE_LINES_MAX` lines precede the election, or the fault, on which a timeline
 /// centres.
-const BEFORE_ELECTION: usize = 9;
-const BEFORE_FAULT: usize = 5;
+const LINES_BEFORE_ELECTION: usize = 9;
+const LINES_BEFORE_FAULT: usize = 5;
 /// With more nodes than this, each node's state column is one character wide.
-const WIDE_NODES_MAX: usize = 9;
+const WIDE_COLUMN_NODES_MAX: usize = 9;
 /// The maximum width of the event column. A longer event shifts its own state symbols instead of
 /// widening every line.
 const EVENT_WIDTH_MAX: usize = 44;
 
 /// The indentation of the legend.
 pub const LEGEND_INDENT: usize = 23;
-const LEGEND: &str = ". follower   C candidate   L leader   ~ paused or stalled   # down";
+const LEGEND_WITH_ROLES: &str =
+    ". follower   C candidate   L leader   ~ paused or stalled   # down";
 /// The legend of nodes that report no role.
 const LEGEND_WITHOUT_ROLES: &str = ". up   ~ paused or stalled   # down";
 
 /// The events selected for a timeline, as indexes into the trace.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Selection {
+pub struct TimelineSelection {
     /// The selected events, in ascending order.
-    pub lines: Vec<usize>,
+    pub event_indexes: Vec<usize>,
     /// The events marked with `!`: faults, and the events on which the timeline centres.
     pub highlighted: BTreeSet<usize>,
 }
 
 /// Selects up to `max_lines` events that led to a violation.
-pub fn before_violation(trace: &[Line], violation: &Violation, max_lines: usize) -> Selection {
+pub fn select_before_violation(
+    trace: &[RunTraceLine],
+    violation: &Violation,
+    max_lines: usize,
+) -> TimelineSelection {
     let until = trace.partition_point(|l| l.at <= violation.at_ns);
     let past = &trace[..until];
     let culprit = past.iter().rposition(|l| {
@@ -58,27 +63,32 @@ pub fn before_violation(trace: &[Line], violation: &Violation, max_lines: usize)
     // events (such as boots and power losses), however old they are. Fill the rest with the most
     // recent notable events.
     let kind = culprit.map(|c| (&past[c].host, past[c].word));
-    let is_culprits = |l: &Line| {
+    let is_culprits = |l: &RunTraceLine| {
         kind.is_some_and(|(host, word)| l.host == *host && (l.word == word || l.source == "host"))
     };
     let last = |mut lines: Vec<usize>, max_lines: usize| {
         lines.split_off(lines.len().saturating_sub(max_lines))
     };
-    let lines = |is_wanted: &dyn Fn(&Line) -> bool| {
+    let lines = |is_wanted: &dyn Fn(&RunTraceLine) -> bool| {
         (0..past.len()).filter(|i| is_wanted(&past[*i])).collect()
     };
-    let mut chosen = last(lines(&is_culprits), CULPRIT_LINES_MAX * max_lines / LINES_MAX);
-    let others = lines(&|l| l.weight >= Weight::Story && !is_culprits(l));
+    let mut chosen =
+        last(lines(&is_culprits), VIOLATING_HOST_LINES_MAX * max_lines / TIMELINE_LINES_MAX);
+    let others = lines(&|l| l.weight >= EventWeight::Story && !is_culprits(l));
     chosen.extend(last(others, max_lines - chosen.len()));
     chosen.sort_unstable();
-    with_highlights(trace, chosen, culprit)
+    highlighted_selection(trace, chosen, culprit)
 }
 
 /// Selects and highlights the events of these operations, and adds notable events up to the last of
 /// them.
-pub fn around_operations(trace: &[Line], operations: &[Operation], max_lines: usize) -> Selection {
-    let find_event = |operation: &Operation, at: u64, word: &str| {
-        let is_match = |line: &Line| {
+pub fn select_around_operations(
+    trace: &[RunTraceLine],
+    operations: &[ViolationOperation],
+    max_lines: usize,
+) -> TimelineSelection {
+    let find_event = |operation: &ViolationOperation, at: u64, word: &str| {
+        let is_match = |line: &RunTraceLine| {
             let text = line.text.split_once(' ').map_or("", |(_, text)| text);
             line.host == operation.host && line.word == word && operation.text.contains(text)
         };
@@ -105,34 +115,38 @@ pub fn around_operations(trace: &[Line], operations: &[Operation], max_lines: us
     let mut lines: Vec<usize> =
         context.into_iter().rev().take(free_lines).chain(marked.clone()).collect();
     lines.sort_unstable();
-    let mut selection = with_highlights(trace, lines, None);
+    let mut selection = highlighted_selection(trace, lines, None);
     selection.highlighted.extend(marked);
     selection
 }
 
 /// Selects up to `max_lines` events around the first re-election, or else the first fault.
-pub fn around_election(trace: &[Line], max_lines: usize) -> Selection {
-    select_around(trace, first_reelection(trace).or_else(|| first_fault(trace)), max_lines)
+pub fn select_around_election(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
+    select_around_anchor(trace, first_reelection(trace).or_else(|| first_fault(trace)), max_lines)
 }
 
 /// Selects up to `max_lines` events around the first fault, or else the first re-election.
-pub fn around_fault(trace: &[Line], max_lines: usize) -> Selection {
-    select_around(trace, first_fault(trace).or_else(|| first_reelection(trace)), max_lines)
+pub fn select_around_fault(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
+    select_around_anchor(trace, first_fault(trace).or_else(|| first_reelection(trace)), max_lines)
 }
 
 /// Selects events around `anchor`, given as (trace index, lines before it). Without an anchor,
 /// selects first occurrences.
-fn select_around(trace: &[Line], anchor: Option<(usize, usize)>, max_lines: usize) -> Selection {
+fn select_around_anchor(
+    trace: &[RunTraceLine],
+    anchor: Option<(usize, usize)>,
+    max_lines: usize,
+) -> TimelineSelection {
     match anchor {
-        Some((anchor, before)) => around(trace, anchor, before, max_lines),
-        None => first_occurrences(trace, max_lines),
+        Some((anchor, before)) => select_window(trace, anchor, before, max_lines),
+        None => select_first_occurrences(trace, max_lines),
     }
 }
 
 /// Selects the first occurrence of each kind of event, then the second, and so on.
-fn first_occurrences(trace: &[Line], max_lines: usize) -> Selection {
+fn select_first_occurrences(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
     let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
-    let ranked = notable_events(before_final_fault(trace)).map(|i| {
+    let ranked = notable_events(trace_before_final_fault(trace)).map(|i| {
         let times = seen.entry(trace[i].word).or_default();
         *times += 1;
         (*times, i)
@@ -141,130 +155,143 @@ fn first_occurrences(trace: &[Line], max_lines: usize) -> Selection {
     ranked.sort_unstable();
     let mut lines: Vec<usize> = ranked.into_iter().take(max_lines).map(|(_, i)| i).collect();
     lines.sort_unstable();
-    with_highlights(trace, lines, None)
+    highlighted_selection(trace, lines, None)
 }
 
-fn around(trace: &[Line], anchor: usize, before: usize, max_lines: usize) -> Selection {
-    let all: Vec<usize> = notable_events(before_final_fault(trace)).collect();
+fn select_window(
+    trace: &[RunTraceLine],
+    anchor: usize,
+    before: usize,
+    max_lines: usize,
+) -> TimelineSelection {
+    let all: Vec<usize> = notable_events(trace_before_final_fault(trace)).collect();
     let at = all.partition_point(|i| *i < anchor);
-    let from = at.saturating_sub(before * max_lines / LINES_MAX);
+    let from = at.saturating_sub(before * max_lines / TIMELINE_LINES_MAX);
     let to = (from + max_lines).min(all.len());
-    with_highlights(trace, all[from..to].to_vec(), Some(anchor))
+    highlighted_selection(trace, all[from..to].to_vec(), Some(anchor))
 }
 
-fn before_final_fault(trace: &[Line]) -> &[Line] {
+fn trace_before_final_fault(trace: &[RunTraceLine]) -> &[RunTraceLine] {
     let end = trace.iter().position(|l| l.source == "phase" && l.word == "blackout");
     &trace[..end.unwrap_or(trace.len())]
 }
 
 /// Returns the indexes of notable events, skipping consecutive duplicates.
-fn notable_events(trace: &[Line]) -> impl Iterator<Item = usize> {
+fn notable_events(trace: &[RunTraceLine]) -> impl Iterator<Item = usize> {
     let mut last = None;
-    let notable = trace.iter().enumerate().filter(|(_, l)| l.weight >= Weight::Story);
+    let notable = trace.iter().enumerate().filter(|(_, l)| l.weight >= EventWeight::Story);
     notable
         .filter(move |(_, l)| !last.replace(*l).is_some_and(|last| is_duplicate(last, l)))
         .map(|(i, _)| i)
 }
 
-fn is_duplicate(a: &Line, b: &Line) -> bool {
+fn is_duplicate(a: &RunTraceLine, b: &RunTraceLine) -> bool {
     (&a.host, &a.text, &a.marks) == (&b.host, &b.text, &b.marks)
 }
 
 /// Counts the consecutive duplicates of event `at` among the notable events before `next`.
-fn repeats(trace: &[Line], at: usize, next: Option<usize>) -> usize {
+fn count_repeats(trace: &[RunTraceLine], at: usize, next: Option<usize>) -> usize {
     let rest = &trace[at + 1..next.unwrap_or(trace.len()).max(at + 1)];
-    let notable = rest.iter().filter(|l| l.weight >= Weight::Story);
+    let notable = rest.iter().filter(|l| l.weight >= EventWeight::Story);
     notable.take_while(|l| is_duplicate(&trace[at], l)).count()
 }
 
-fn with_highlights(trace: &[Line], lines: Vec<usize>, anchor: Option<usize>) -> Selection {
-    let highlighted = lines.iter().copied();
+fn highlighted_selection(
+    trace: &[RunTraceLine],
+    event_indexes: Vec<usize>,
+    anchor: Option<usize>,
+) -> TimelineSelection {
+    let highlighted = event_indexes.iter().copied();
     let highlighted =
         highlighted.filter(|i| trace[*i].source == "fault" || Some(*i) == anchor).collect();
-    Selection { lines, highlighted }
+    TimelineSelection { event_indexes, highlighted }
 }
 
 /// Finds the first event at which a node becomes a candidate after there has been a leader. Returns
-/// it as an anchor for `select_around`.
-fn first_reelection(trace: &[Line]) -> Option<(usize, usize)> {
-    let trace = before_final_fault(trace);
+/// it as an anchor for `select_around_anchor`.
+fn first_reelection(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
+    let trace = trace_before_final_fault(trace);
     let first_leader = trace.iter().position(|l| l.marks.contains(&'L'))?;
     let becomes_candidate = |i: &usize| {
         let was = &trace[i - 1].marks;
         let is = &trace[*i].marks;
         was.iter().zip(is).any(|(was, is)| *was != 'C' && *is == 'C')
     };
-    Some(((first_leader + 1..trace.len()).find(becomes_candidate)?, BEFORE_ELECTION))
+    Some(((first_leader + 1..trace.len()).find(becomes_candidate)?, LINES_BEFORE_ELECTION))
 }
 
-/// Finds the first fault, and returns it as an anchor for `select_around`.
-fn first_fault(trace: &[Line]) -> Option<(usize, usize)> {
-    Some((trace.iter().position(|l| l.source == "fault")?, BEFORE_FAULT))
+/// Finds the first fault, and returns it as an anchor for `select_around_anchor`.
+fn first_fault(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
+    Some((trace.iter().position(|l| l.source == "fault")?, LINES_BEFORE_FAULT))
 }
 
 /// Renders the selected events, with a heading and a legend.
-pub fn render(trace: &[Line], selection: &Selection, paint: Paint) -> String {
-    let next = |at: usize| selection.lines.get(at + 1).copied();
-    let chosen = selection.lines.iter().enumerate();
-    let chosen: Vec<(&Line, bool, usize)> = chosen
+pub fn render_timeline(
+    trace: &[RunTraceLine],
+    selection: &TimelineSelection,
+    paint: ColourMode,
+) -> String {
+    let next = |at: usize| selection.event_indexes.get(at + 1).copied();
+    let chosen = selection.event_indexes.iter().enumerate();
+    let chosen: Vec<(&RunTraceLine, bool, usize)> = chosen
         .map(|(at, i)| {
-            (&trace[*i], selection.highlighted.contains(i), repeats(trace, *i, next(at)))
+            (&trace[*i], selection.highlighted.contains(i), count_repeats(trace, *i, next(at)))
         })
         .collect();
     let lines = chosen.iter().map(|(line, ..)| *line);
-    let heads = lines.clone().map(|l| split(l).0.chars().count());
+    let heads = lines.clone().map(|l| split_summary_and_details(l).0.chars().count());
     let width = heads.filter(|n| *n <= EVENT_WIDTH_MAX).max().unwrap_or(0).max(18);
     let sources = lines.clone().map(|l| l.source.len()).max().unwrap_or(0);
     let nodes = lines.map(|l| l.marks.len()).max().unwrap_or(0);
-    let clock = selection.lines.last().map_or(0, |i| instant(trace[*i].at).len());
+    let clock = selection.event_indexes.last().map_or(0, |i| format_timestamp(trace[*i].at).len());
     let margin = 4 + clock + 2 + sources + 2 + width + 2;
-    let mut out = format!("{:<margin$}{}\n", "  timeline", node_names(nodes));
+    let mut out = format!("{:<margin$}{}\n", "  timeline", node_column_header(nodes));
     for (line, highlighted, repeat_count) in chosen {
-        let (head, note) = split(line);
+        let (head, note) = split_summary_and_details(line);
         let times =
             if repeat_count > 0 { format!("  {} times", repeat_count + 1) } else { String::new() };
         let mark = if highlighted { "!" } else { " " };
         let text = format!(
             "  {mark} {:>clock$}  {:<sources$}  {head:<width$}   {}  {note}{times}",
-            instant(line.at),
+            format_timestamp(line.at),
             line.source,
-            marks(line)
+            format_node_states(line)
         );
         let text = text.trim_end();
         out.push_str(&if highlighted { paint.bold(text) } else { text.to_string() });
         out.push('\n');
     }
     let has_roles = trace.iter().flat_map(|line| &line.marks).any(|mark| !" .~#".contains(*mark));
-    let legend = if has_roles { LEGEND } else { LEGEND_WITHOUT_ROLES };
+    let legend = if has_roles { LEGEND_WITH_ROLES } else { LEGEND_WITHOUT_ROLES };
     let indent = " ".repeat(margin.min(LEGEND_INDENT));
     out.push_str(&format!("{indent}{}\n", paint.dim(legend)));
     out
 }
 
 /// Renders every line of a trace.
-pub fn render_all(trace: &[Line], paint: Paint) -> String {
+pub fn render_full_trace(trace: &[RunTraceLine], paint: ColourMode) -> String {
     let lines = (0..trace.len()).collect();
-    render(trace, &with_highlights(trace, lines, None), paint).replacen(
+    render_timeline(trace, &highlighted_selection(trace, lines, None), paint).replacen(
         "  timeline",
         "  trace   ",
         1,
     )
 }
 
-fn node_names(nodes: usize) -> String {
-    if nodes > WIDE_NODES_MAX {
+fn node_column_header(nodes: usize) -> String {
+    if nodes > WIDE_COLUMN_NODES_MAX {
         return format!("n1 to n{nodes}");
     }
     (1..=nodes).map(|n| format!("n{n}  ")).collect::<String>().trim_end().to_string()
 }
 
-fn marks(line: &Line) -> String {
-    let gap = if line.marks.len() > WIDE_NODES_MAX { "" } else { "   " };
+fn format_node_states(line: &RunTraceLine) -> String {
+    let gap = if line.marks.len() > WIDE_COLUMN_NODES_MAX { "" } else { "   " };
     line.marks.iter().map(|m| format!("{m}{gap}")).collect()
 }
 
 /// Splits an event into its summary (host and action) and its details.
-fn split(line: &Line) -> (String, &str) {
+fn split_summary_and_details(line: &RunTraceLine) -> (String, &str) {
     let (head, note) = line.text.split_once(", ").unwrap_or((&line.text, ""));
     match line.source {
         "fault" => (humanise_units(&line.text), ""),
@@ -279,15 +306,21 @@ fn split(line: &Line) -> (String, &str) {
 mod tests {
     use super::*;
 
-    fn line(at: u64, host: &str, word: &'static str, weight: Weight, marks: &str) -> Line {
+    fn trace_line(
+        at: u64,
+        host: &str,
+        word: &'static str,
+        weight: EventWeight,
+        marks: &str,
+    ) -> RunTraceLine {
         let host = host.to_string();
         let term = if at < 1_000 { at } else { 2 };
         let text = format!("{word}, term {term}");
         let source = if word == "crash" { "fault" } else { "raft" };
-        Line { at, host, source, word, text, weight, marks: marks.chars().collect() }
+        RunTraceLine { at, host, source, word, text, weight, marks: marks.chars().collect() }
     }
 
-    fn violation(at_ns: u64, host: &str) -> Violation {
+    fn violation_at(at_ns: u64, host: &str) -> Violation {
         let check = "one_vote_per_term".to_string();
         let text = "twice".to_string();
         Violation { check, at_ns, hosts: vec![host.to_string()], text }
@@ -295,75 +328,89 @@ mod tests {
 
     #[test]
     fn failure_timeline_ends_with_the_violating_event_even_if_minor() {
-        let mut trace: Vec<Line> =
-            (0..30).map(|i| line(i, "n1", "tick", Weight::Story, "..")).collect();
-        trace[25] = line(25, "n1", "crash", Weight::Story, "#.");
-        trace.push(line(30, "n2", "vote", Weight::Detail, ".."));
-        trace.push(line(31, "n1", "later", Weight::Story, ".."));
-        let selection = before_violation(&trace, &violation(30, "n2"), LINES_MAX);
-        assert_eq!(selection.lines, (11..=30).collect::<Vec<_>>());
+        let mut trace: Vec<RunTraceLine> =
+            (0..30).map(|i| trace_line(i, "n1", "tick", EventWeight::Story, "..")).collect();
+        trace[25] = trace_line(25, "n1", "crash", EventWeight::Story, "#.");
+        trace.push(trace_line(30, "n2", "vote", EventWeight::Detail, ".."));
+        trace.push(trace_line(31, "n1", "later", EventWeight::Story, ".."));
+        let selection =
+            select_before_violation(&trace, &violation_at(30, "n2"), TIMELINE_LINES_MAX);
+        assert_eq!(selection.event_indexes, (11..=30).collect::<Vec<_>>());
         assert_eq!(selection.highlighted, BTreeSet::from([25, 30]));
     }
 
     #[test]
     fn timeline_centres_on_the_first_reelection() {
-        let mut trace = vec![line(0, "n1", "candidate", Weight::Story, "C.")];
-        trace.push(line(1, "n1", "leader", Weight::Story, "L."));
-        trace.extend((2..40).map(|i| line(i, "n1", "work", Weight::Story, "L.")));
-        trace.push(line(40, "n2", "candidate", Weight::Story, "LC"));
-        trace.extend((41..60).map(|i| line(i, "n2", "work", Weight::Story, "LC")));
-        let selection = around_election(&trace, LINES_MAX);
-        assert_eq!(selection.lines, (31..51).collect::<Vec<_>>());
+        let mut trace = vec![trace_line(0, "n1", "candidate", EventWeight::Story, "C.")];
+        trace.push(trace_line(1, "n1", "leader", EventWeight::Story, "L."));
+        trace.extend((2..40).map(|i| trace_line(i, "n1", "work", EventWeight::Story, "L.")));
+        trace.push(trace_line(40, "n2", "candidate", EventWeight::Story, "LC"));
+        trace.extend((41..60).map(|i| trace_line(i, "n2", "work", EventWeight::Story, "LC")));
+        let selection = select_around_election(&trace, TIMELINE_LINES_MAX);
+        assert_eq!(selection.event_indexes, (31..51).collect::<Vec<_>>());
         assert_eq!(selection.highlighted, BTreeSet::from([40]));
-        assert_eq!(around_election(&trace, 10).lines, (36..46).collect::<Vec<_>>());
+        assert_eq!(select_around_election(&trace, 10).event_indexes, (36..46).collect::<Vec<_>>());
     }
 
     #[test]
     fn timeline_centres_on_the_first_fault_and_omits_the_final_fault() {
-        let mut trace: Vec<Line> =
-            (0..9).map(|i| line(i, "n1", "work", Weight::Story, "L.")).collect();
-        trace.push(line(9, "n1", "crash", Weight::Story, "#."));
-        let mut blackout = line(10, "n1", "blackout", Weight::Story, "##");
+        let mut trace: Vec<RunTraceLine> =
+            (0..9).map(|i| trace_line(i, "n1", "work", EventWeight::Story, "L.")).collect();
+        trace.push(trace_line(9, "n1", "crash", EventWeight::Story, "#."));
+        let mut blackout = trace_line(10, "n1", "blackout", EventWeight::Story, "##");
         blackout.source = "phase";
-        trace.extend([blackout, line(11, "n1", "work", Weight::Story, "..")]);
-        assert_eq!(around_fault(&trace, LINES_MAX).lines, (4..10).collect::<Vec<_>>());
+        trace.extend([blackout, trace_line(11, "n1", "work", EventWeight::Story, "..")]);
+        assert_eq!(
+            select_around_fault(&trace, TIMELINE_LINES_MAX).event_indexes,
+            (4..10).collect::<Vec<_>>()
+        );
     }
 
     #[test]
     fn without_an_anchor_first_occurrences_are_preferred() {
-        let mut trace: Vec<Line> =
-            (0..30).map(|i| line(i, "n1", "work", Weight::Story, "L.")).collect();
-        trace[27] = line(27, "n1", "late", Weight::Story, "L.");
-        trace[28] = line(28, "n1", "late", Weight::Story, "L.");
-        trace[29] = line(29, "n1", "small", Weight::Detail, "L.");
-        let selection = around_election(&trace, 5);
+        let mut trace: Vec<RunTraceLine> =
+            (0..30).map(|i| trace_line(i, "n1", "work", EventWeight::Story, "L.")).collect();
+        trace[27] = trace_line(27, "n1", "late", EventWeight::Story, "L.");
+        trace[28] = trace_line(28, "n1", "late", EventWeight::Story, "L.");
+        trace[29] = trace_line(29, "n1", "small", EventWeight::Detail, "L.");
+        let selection = select_around_election(&trace, 5);
         assert_eq!(
             selection,
-            Selection { lines: vec![0, 1, 2, 27, 28], highlighted: BTreeSet::new() }
+            TimelineSelection {
+                event_indexes: vec![0, 1, 2, 27, 28],
+                highlighted: BTreeSet::new()
+            }
         );
-        assert_eq!(around_election(&[], LINES_MAX).lines, Vec::<usize>::new());
+        assert_eq!(
+            select_around_election(&[], TIMELINE_LINES_MAX).event_indexes,
+            Vec::<usize>::new()
+        );
     }
 
     #[test]
     fn repeated_events_are_merged() {
-        let mut trace = vec![line(1, "n1", "work", Weight::Story, "L."); 5];
-        trace.insert(2, line(1, "n2", "small", Weight::Detail, "L."));
-        trace.push(line(2, "n1", "work", Weight::Story, "L."));
-        let selection = around_election(&trace, LINES_MAX);
-        assert_eq!(selection.lines, [0, 6]);
-        let text = render(&trace, &selection, Paint::Off);
+        let mut trace = vec![trace_line(1, "n1", "work", EventWeight::Story, "L."); 5];
+        trace.insert(2, trace_line(1, "n2", "small", EventWeight::Detail, "L."));
+        trace.push(trace_line(2, "n1", "work", EventWeight::Story, "L."));
+        let selection = select_around_election(&trace, TIMELINE_LINES_MAX);
+        assert_eq!(selection.event_indexes, [0, 6]);
+        let text = render_timeline(&trace, &selection, ColourMode::Off);
         assert!(text.contains("term 1  5 times\n") && text.contains("term 2\n"), "{text}");
-        assert!(!render_all(&trace, Paint::Off).contains("times"));
+        assert!(!render_full_trace(&trace, ColourMode::Off).contains("times"));
     }
 
     #[test]
     fn timeline_has_the_expected_layout() {
         let trace = vec![
-            line(20_288_114_000, "n1", "candidate", Weight::Story, "C...."),
-            line(20_301_305_000, "n3", "crash", Weight::Story, "C.#.."),
+            trace_line(20_288_114_000, "n1", "candidate", EventWeight::Story, "C...."),
+            trace_line(20_301_305_000, "n3", "crash", EventWeight::Story, "C.#.."),
         ];
-        let selection = before_violation(&trace, &violation(20_301_305_000, "n3"), LINES_MAX);
-        let text = render(&trace, &selection, Paint::Off);
+        let selection = select_before_violation(
+            &trace,
+            &violation_at(20_301_305_000, "n3"),
+            TIMELINE_LINES_MAX,
+        );
+        let text = render_timeline(&trace, &selection, ColourMode::Off);
         let want = [
             "  timeline                                 n1  n2  n3  n4  n5",
             "    20.288 114  raft   n1 candidate         C   .   .   .   .     term 2",

@@ -1,17 +1,17 @@
 //! A study's Pareto front and heat maps.
 
-use kernel::study::Map;
-use kernel::study::advice::Cell;
-use kernel::study::column::figure;
-use kernel::study::design::humanise_value;
-use kernel::study::statistics::INTERVAL_SEEDS;
+use kernel::study::HeatMapSpec;
+use kernel::study::advice::StudyCell;
+use kernel::study::column::format_significant;
+use kernel::study::design::humanise_param_value;
+use kernel::study::statistics::INTERVAL_SEEDS_MIN;
 
 use super::conclusions::StudyReport;
-use crate::chart::heat::{HeatMap, Mark, Panel, Tile};
+use crate::chart::heat::{HeatMap, HeatMapPanel, HeatMapTile, TileHighlight};
 use crate::chart::scatter::{PlotPoint, ScatterPlot};
 
 /// The file name of a heat map. `column` is `None` for a study's first map.
-pub fn map_file(name: &str, column: Option<&str>) -> String {
+pub fn heat_map_file_name(name: &str, column: Option<&str>) -> String {
     column.map_or_else(|| format!("{name}.svg"), |column| format!("{name}.{column}.svg"))
 }
 
@@ -23,14 +23,14 @@ impl StudyReport<'_> {
     }
 
     pub(super) fn plot_columns(&self, columns: [usize; 2]) -> Option<ScatterPlot> {
-        let scales = columns.map(|column| self.scale(column));
-        let spot = |(i, cell): (usize, &Cell)| {
+        let scales = columns.map(|column| self.display_unit(column));
+        let spot = |(i, cell): (usize, &StudyCell)| {
             let [x, y] = [0, 1].map(|axis| {
                 let s = cell.summaries[columns[axis]].as_ref()?;
                 Some([s.mean, s.ci[0], s.ci[1]].map(|n| n / scales[axis].1))
             });
-            let name = self.result.loaded.labels(&cell.params).join(" ");
-            Some(PlotPoint { x: x?, y: y?, marks: self.marks(i), name })
+            let label = self.result.loaded_study.param_labels(&cell.params).join(" ");
+            Some(PlotPoint { x_with_ci: x?, y_with_ci: y?, marks: self.cell_marks(i), label })
         };
         let spots: Vec<PlotPoint> = self.table.cells.iter().enumerate().filter_map(spot).collect();
         let name = |axis: usize| {
@@ -41,54 +41,64 @@ impl StudyReport<'_> {
     }
 
     /// Renders the study's heat maps, as (column name, SVG). The name is `None` for the first map.
-    pub fn maps(&self) -> Vec<(Option<&str>, String)> {
+    pub fn render_heat_maps(&self) -> Vec<(Option<&str>, String)> {
         let Some(map) = &self.study.map else { return Vec::new() };
         let name =
             |at: usize, column: usize| (at > 0).then_some(self.study.columns[column].name.as_str());
-        let one = |(at, column): (usize, &usize)| (name(at, *column), self.map(map, *column).svg());
+        let one = |(at, column): (usize, &usize)| {
+            (name(at, *column), self.build_heat_map(map, *column).render_svg())
+        };
         map.columns.iter().enumerate().map(one).collect()
     }
 
-    pub(super) fn map(&self, map: &Map, column: usize) -> HeatMap {
-        let (unit, scale) = self.scale(column);
-        let mut panels: Vec<Panel> = Vec::new();
+    pub(super) fn build_heat_map(&self, map: &HeatMapSpec, column: usize) -> HeatMap {
+        let (unit, scale) = self.display_unit(column);
+        let mut panels: Vec<HeatMapPanel> = Vec::new();
         for (i, cell) in self.table.cells.iter().enumerate() {
             let rest = (0..self.study.params.len()).filter(|p| ![map.x, map.y].contains(p));
             let title = rest.map(|p| {
                 let name = self.study.params[p].name.replace('_', " ");
-                format!("{name} {}", humanise_value(&cell.params[p]))
+                format!("{name} {}", humanise_param_value(&cell.params[p]))
             });
             let title = title.collect::<Vec<_>>().join(", ");
-            let x = humanise_value(&cell.params[map.x]);
-            let y = humanise_value(&cell.params[map.y]);
+            let x = humanise_param_value(&cell.params[map.x]);
+            let y = humanise_param_value(&cell.params[map.y]);
             let summary = cell.summaries[column].as_ref();
-            let best = self.advice.iter().any(|a| a.names(i));
-            let tile = Tile {
-                value: summary.map(|s| (s.mean / scale * 1_000.0).round() as i64),
-                text: summary.map_or("-".to_string(), |s| figure(s.mean / scale)),
-                note: summary.filter(|s| s.seeds >= INTERVAL_SEEDS).map_or(String::new(), |s| {
-                    format!("[{}, {}]", figure(s.ci[0] / scale), figure(s.ci[1] / scale))
-                }),
-                mark: match (best, self.violated[i].is_empty()) {
-                    (true, _) => Mark::Best,
-                    (_, false) => Mark::Violating,
-                    _ => Mark::None,
+            let best = self.recommendations.iter().any(|a| a.recommends(i));
+            let tile = HeatMapTile {
+                value_thousandths: summary.map(|s| (s.mean / scale * 1_000.0).round() as i64),
+                value_label: summary
+                    .map_or("-".to_string(), |s| format_significant(s.mean / scale)),
+                note: summary.filter(|s| s.seeds >= INTERVAL_SEEDS_MIN).map_or(
+                    String::new(),
+                    |s| {
+                        format!(
+                            "[{}, {}]",
+                            format_significant(s.ci[0] / scale),
+                            format_significant(s.ci[1] / scale)
+                        )
+                    },
+                ),
+                highlight: match (best, self.violated_constraints[i].is_empty()) {
+                    (true, _) => TileHighlight::Best,
+                    (_, false) => TileHighlight::ViolatesConstraint,
+                    _ => TileHighlight::None,
                 },
             };
             let place = panels.iter().position(|p| p.title == title).unwrap_or_else(|| {
-                panels.push(Panel::new(title));
+                panels.push(HeatMapPanel::new(title));
                 panels.len() - 1
             });
-            panels[place].put(x, y, tile);
+            panels[place].add_tile(x, y, tile);
         }
         let name = |param: usize| self.study.params[param].name.replace('_', " ");
-        let metric = self.study.columns[column].spoken();
+        let metric = self.study.columns[column].prose_name();
         HeatMap {
-            title: format!("{}{}", self.study.title, self.set_options("   ")),
-            metric: format!("{metric} {unit}").trim_end().to_string(),
-            x: name(map.x),
-            y: name(map.y),
-            log: map.log,
+            title: format!("{}{}", self.study.title, self.format_user_overrides("   ")),
+            metric_label: format!("{metric} {unit}").trim_end().to_string(),
+            x_label: name(map.x),
+            y_label: name(map.y),
+            is_log_scale: map.log,
             panels,
         }
     }

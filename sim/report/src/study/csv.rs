@@ -1,32 +1,33 @@
 //! A study as CSV, with one line per cell and column. The statistics are empty if the column was
 //! not measured. Times are in ms, sizes in bytes.
 
-use kernel::study::statistics::Summary;
+use kernel::study::statistics::SummaryStatistics;
 
 use super::conclusions::StudyReport;
 
 impl StudyReport<'_> {
     /// The report as CSV.
-    pub fn csv(&self) -> String {
+    pub fn render_csv(&self) -> String {
         let header = "seeds,measure,unit,mean,p10,p50,p90,p99,p999,max,ci_low,ci_high,\
                      failed,broken,front,recommended";
-        let params = self.study.params.iter().map(|p| field(&p.name));
+        let params = self.study.params.iter().map(|p| quote_csv_field(&p.name));
         let mut text = params.chain([header.to_string()]).collect::<Vec<_>>().join(",") + "\n";
         for (at, cell) in self.table.cells.iter().enumerate() {
-            let best = self.advice.iter().any(|a| a.names(at));
+            let best = self.recommendations.iter().any(|a| a.recommends(at));
             let cell_status = [
-                self.result.failed[at].to_string(),
-                field(&self.violated[at].join("; ")),
-                self.front[at].to_string(),
+                self.result.failed_runs_per_cell[at].to_string(),
+                quote_csv_field(&self.violated_constraints[at].join("; ")),
+                self.on_pareto_front[at].to_string(),
                 best.to_string(),
             ];
             for (i, column) in self.study.columns.iter().enumerate() {
-                let mut line: Vec<String> = cell.params.iter().map(|v| field(v)).collect();
+                let mut line: Vec<String> =
+                    cell.params.iter().map(|v| quote_csv_field(v)).collect();
                 let unit = self.table.unit(self.study, i);
                 let summary = cell.summaries[i].as_ref();
                 let seeds = summary.map_or(0, |s| s.seeds);
-                line.extend([seeds.to_string(), field(&column.name), unit]);
-                line.extend(statistics(summary));
+                line.extend([seeds.to_string(), quote_csv_field(&column.name), unit]);
+                line.extend(statistics_fields(summary));
                 line.extend(cell_status.iter().cloned());
                 text.push_str(&(line.join(",") + "\n"));
             }
@@ -36,7 +37,7 @@ impl StudyReport<'_> {
 }
 
 /// Returns the statistics of a CSV line in header order, or empty fields if nothing was measured.
-fn statistics(summary: Option<&Summary>) -> Vec<String> {
+fn statistics_fields(summary: Option<&SummaryStatistics>) -> Vec<String> {
     let Some(s) = summary else { return vec![String::new(); 9] };
     let [low, high] = s.ci;
     let numbers = [s.mean, s.p10, s.p50, s.p90, s.p99, s.p999, s.max, low, high];
@@ -45,7 +46,7 @@ fn statistics(summary: Option<&Summary>) -> Vec<String> {
 
 /// Quotes a CSV field if necessary. Text that a spreadsheet would evaluate as a formula gets a
 /// leading apostrophe; a signed number does not.
-fn field(text: &str) -> String {
+fn quote_csv_field(text: &str) -> String {
     let is_formula =
         text.starts_with(['=', '+', '-', '@', '\t', '\r']) && text.parse::<f64>().is_err();
     let text = if is_formula { format!("'{text}") } else { text.to_string() };
@@ -57,14 +58,14 @@ fn field(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::field;
+    use super::quote_csv_field;
 
     #[test]
     fn formulas_stay_text_and_numbers_stay_numbers() {
-        assert_eq!(field("=1+1"), "'=1+1");
-        assert_eq!(field("@SUM(A1,A2)"), "\"'@SUM(A1,A2)\"");
-        assert_eq!(field("-5ms"), "'-5ms");
-        assert_eq!(field("-1.5"), "-1.5");
-        assert_eq!(field("a=b"), "a=b");
+        assert_eq!(quote_csv_field("=1+1"), "'=1+1");
+        assert_eq!(quote_csv_field("@SUM(A1,A2)"), "\"'@SUM(A1,A2)\"");
+        assert_eq!(quote_csv_field("-5ms"), "'-5ms");
+        assert_eq!(quote_csv_field("-1.5"), "-1.5");
+        assert_eq!(quote_csv_field("a=b"), "a=b");
     }
 }

@@ -1,48 +1,70 @@
 //! A study as an HTML page.
 
-use kernel::study::{FailedRuns, Map};
+use kernel::study::{FailedRunGroup, HeatMapSpec};
 
 use super::conclusions::StudyReport;
-use crate::glossary::head;
+use crate::glossary::checked_heading;
 use crate::html;
-use crate::layout::{Layout, Part};
+use crate::layout::{ReportDocument, SectionPart};
 
 impl StudyReport<'_> {
     /// Builds the HTML report. If the study specifies no Pareto front or heat map, its first
     /// columns and parameters are plotted.
-    pub fn layout(&self) -> Layout {
+    pub fn build_html_layout(&self) -> ReportDocument {
         let seeds = &self.result.seeds;
-        let cells = host::human::counted(self.table.cells.len(), "cells");
-        let mut page = Layout::new(&self.study.name);
-        page.intro(&self.study.title);
-        page.intro(&format!(
+        let cells = host::human::format_count(self.table.cells.len(), "cells");
+        let mut page = ReportDocument::new(&self.study.name);
+        page.add_intro(&self.study.title);
+        page.add_intro(&format!(
             "{cells} of {}, seeds {seeds:?}{}",
             self.study.scenario,
-            self.set_options(", ")
+            self.format_user_overrides(", ")
         ));
-        let advice = self.advice.iter().map(|advice| Part::Text(advice.text.clone()));
-        page.section(const { head("recommended") }, advice);
-        let turns = self.study.turns.iter().map(|bound| self.table.turns(self.study, bound));
-        page.section(const { head("deciding parameters") }, turns.map(Part::Text));
-        let first = || self.plot_columns([0, (self.study.columns.len() > 1).then_some(1)?]);
-        page.section(
-            const { head("Pareto front") },
-            self.pareto_plot().or_else(first).map(Part::Scatter),
+        let advice =
+            self.recommendations.iter().map(|advice| SectionPart::Text(advice.text.clone()));
+        page.add_section(const { checked_heading("recommended") }, advice);
+        let turns = self
+            .study
+            .turns
+            .iter()
+            .map(|bound| self.table.describe_where_bound_holds(self.study, bound));
+        page.add_section(
+            const { checked_heading("deciding parameters") },
+            turns.map(SectionPart::Text),
         );
-        let default_map = Map { x: 0, y: 1, columns: vec![0], log: false };
+        let first = || self.plot_columns([0, (self.study.columns.len() > 1).then_some(1)?]);
+        page.add_section(
+            const { checked_heading("Pareto front") },
+            self.pareto_plot().or_else(first).map(SectionPart::Scatter),
+        );
+        let default_map = HeatMapSpec { x: 0, y: 1, columns: vec![0], log: false };
         if let Some(map) =
             self.study.map.as_ref().or((self.study.params.len() > 1).then_some(&default_map))
         {
-            let maps = map.columns.iter().map(|column| html::heat_map(&self.map(map, *column)));
-            page.section(const { head("heat map") }, maps.map(Part::HtmlOnly));
+            let maps = map
+                .columns
+                .iter()
+                .map(|column| html::render_heat_map(&self.build_heat_map(map, *column)));
+            page.add_section(
+                const { checked_heading("heat map") },
+                maps.map(SectionPart::HtmlOnly),
+            );
         }
-        let means = Part::Table(self.means(), 1 + self.study.params.len());
-        let legend = Part::HtmlOnly(html::preformatted(self.legend().trim_start_matches('\n')));
-        page.section(const { head("cells") }, [means, legend]);
-        let failed = |f: &FailedRuns| {
-            [Part::Text(format!("{} {}", f.runs, f.kind)), Part::Code(self.rerun_command(f))]
+        let means = SectionPart::Table(self.means_table_rows(), 1 + self.study.params.len());
+        let legend = SectionPart::HtmlOnly(html::preformatted(
+            self.render_legend().trim_start_matches('\n'),
+        ));
+        page.add_section(const { checked_heading("cells") }, [means, legend]);
+        let failed = |f: &FailedRunGroup| {
+            [
+                SectionPart::Text(format!("{} {}", f.run_count, f.kind)),
+                SectionPart::Code(self.rerun_command(f)),
+            ]
         };
-        page.section(const { head("failed") }, self.result.failures.iter().flat_map(failed));
+        page.add_section(
+            const { checked_heading("failed") },
+            self.result.failures_by_kind.iter().flat_map(failed),
+        );
         page
     }
 }

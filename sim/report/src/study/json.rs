@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kernel::study::advice::{Advice, Cell};
-use kernel::study::statistics::Summary;
+use kernel::study::advice::{Advice, StudyCell};
+use kernel::study::statistics::SummaryStatistics;
 use serde::Serialize;
 
 use super::conclusions::{StudyReport, seed_count};
 
-type Settings<'a> = BTreeMap<&'a str, &'a str>;
+type SettingsJson<'a> = BTreeMap<&'a str, &'a str>;
 
 #[derive(Serialize)]
 struct StudyJson<'a> {
@@ -16,7 +16,7 @@ struct StudyJson<'a> {
     scenario: &'a str,
     seeds: String,
     /// The `--set` options from the command line.
-    sets: Settings<'a>,
+    sets: SettingsJson<'a>,
     /// The unit of each column.
     units: BTreeMap<&'a str, String>,
     cells: Vec<CellJson<'a>>,
@@ -32,7 +32,7 @@ struct StudyJson<'a> {
 
 #[derive(Serialize)]
 struct CellJson<'a> {
-    params: Settings<'a>,
+    params: SettingsJson<'a>,
     seeds: usize,
     /// A column that no seed measured is absent.
     measures: BTreeMap<&'a str, SummaryJson>,
@@ -52,7 +52,7 @@ struct SummaryJson {
 
 #[derive(Serialize)]
 struct AdviceJson<'a> {
-    group: Settings<'a>,
+    group: SettingsJson<'a>,
     cell: Option<usize>,
     as_good: &'a [usize],
     text: &'a str,
@@ -60,49 +60,49 @@ struct AdviceJson<'a> {
 
 impl<'a> StudyReport<'a> {
     /// The report as a line of JSON.
-    pub fn json(&self) -> String {
+    pub fn render_json(&self) -> String {
         let StudyReport { result, study, table, .. } = *self;
         let columns = study.columns.iter().enumerate();
-        kernel::json::line(&StudyJson {
+        kernel::json::to_json_line(&StudyJson {
             study: &study.name,
             scenario: &study.scenario,
             seeds: format!("{:?}", result.seeds),
-            sets: settings(&result.loaded.given_sets),
+            sets: settings_json(&result.loaded_study.cli_overrides),
             units: columns.map(|(i, c)| (c.name.as_str(), table.unit(study, i))).collect(),
             cells: table.cells.iter().map(|cell| self.cell_json(cell)).collect(),
-            failed: &result.failed,
-            broken: &self.violated,
-            front: &self.front,
-            recommended: self.advice.iter().map(advice).collect(),
-            turns: study.turns.as_ref().map(|bound| table.turns(study, bound)),
+            failed: &result.failed_runs_per_cell,
+            broken: &self.violated_constraints,
+            front: &self.on_pareto_front,
+            recommended: self.recommendations.iter().map(advice_json).collect(),
+            turns: study.turns.as_ref().map(|bound| table.describe_where_bound_holds(study, bound)),
         })
     }
 
-    fn cell_json(&self, cell: &'a Cell) -> CellJson<'a> {
+    fn cell_json(&self, cell: &'a StudyCell) -> CellJson<'a> {
         let params = self.study.params.iter().zip(&cell.params);
         let columns = self.study.columns.iter().zip(&cell.summaries);
         CellJson {
             params: params.map(|(param, value)| (param.name.as_str(), value.as_str())).collect(),
             seeds: seed_count(cell),
             measures: columns
-                .filter_map(|(c, s)| Some((c.name.as_str(), summary(s.as_ref()?))))
+                .filter_map(|(c, s)| Some((c.name.as_str(), summary_json(s.as_ref()?))))
                 .collect(),
         }
     }
 }
 
-fn settings(pairs: &[(String, String)]) -> Settings<'_> {
+fn settings_json(pairs: &[(String, String)]) -> SettingsJson<'_> {
     pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
 }
 
-fn summary(summary: &Summary) -> SummaryJson {
-    let Summary { mean, p10, p50, p90, p99, p999, max, ci, .. } = *summary;
+fn summary_json(summary: &SummaryStatistics) -> SummaryJson {
+    let SummaryStatistics { mean, p10, p50, p90, p99, p999, max, ci, .. } = *summary;
     SummaryJson { mean, p10, p50, p90, p99, p999, max, ci }
 }
 
-fn advice(advice: &Advice) -> AdviceJson<'_> {
+fn advice_json(advice: &Advice) -> AdviceJson<'_> {
     AdviceJson {
-        group: settings(&advice.group),
+        group: settings_json(&advice.group),
         cell: advice.cell,
         as_good: &advice.as_good,
         text: &advice.text,

@@ -1,23 +1,23 @@
 //! A study's report for the terminal: means with their confidence intervals, to three significant
 //! digits, and quantiles if that table is short enough.
 
-use kernel::study::FailedRuns;
-use kernel::study::column::figure;
-use kernel::study::statistics::{INTERVAL_SEEDS, RESAMPLES, Summary};
+use kernel::study::FailedRunGroup;
+use kernel::study::column::format_significant;
+use kernel::study::statistics::{INTERVAL_SEEDS_MIN, RESAMPLES, SummaryStatistics};
 
 use super::conclusions::{StudyReport, seed_count};
-use crate::glossary::{self, head, heads};
-use crate::table::{row, table, wrapped};
-use crate::terminal::Paint;
+use crate::glossary::{self, checked_heading, checked_headings};
+use crate::table::{render_table, table_row, wrap_text};
+use crate::terminal::ColourMode;
 
 /// The quantile table is omitted if it would have more rows than this.
-const QUANTILES_MAX: usize = 48;
+const QUANTILE_ROWS_MAX: usize = 48;
 /// The minimum number of cells for which the Pareto front is plotted.
 const PLOT_CELLS_MIN: usize = 8;
 
 impl StudyReport<'_> {
     /// The report for the terminal.
-    pub fn text(&self, paint: Paint) -> String {
+    pub fn render_text(&self, paint: ColourMode) -> String {
         let seeds = &self.result.seeds;
         let mut text = format!(
             "{}   {} cells, seeds {}..{}{}\n\n",
@@ -25,92 +25,103 @@ impl StudyReport<'_> {
             self.table.cells.len(),
             seeds.start,
             seeds.end,
-            self.set_options("   ")
+            self.format_user_overrides("   ")
         );
         let other = Some(&self.study.scenario).filter(|_| self.study.place == "--scenario");
         let other = other.map_or(String::new(), |name| format!(" (scenario {name})"));
         text.push_str(&format!("  {}{other}\n\n", self.study.title));
-        text.push_str(&table(self.means(), 2, Some(1 + self.study.params.len())));
-        text.push_str(&self.failures());
-        text.push_str(&self.legend());
-        text.push_str(&self.plot());
-        if self.table.cells.len() * self.study.columns.len() <= QUANTILES_MAX {
-            text.push_str(&format!("\n  quantiles, nearest rank\n{}", self.quantiles()));
-        }
-        for advice in &self.advice {
-            let paragraph = wrapped(&advice.text, 4, 100);
+        text.push_str(&render_table(self.means_table_rows(), 2, Some(1 + self.study.params.len())));
+        text.push_str(&self.render_failures());
+        text.push_str(&self.render_legend());
+        text.push_str(&self.render_pareto_plot());
+        if self.table.cells.len() * self.study.columns.len() <= QUANTILE_ROWS_MAX {
             text.push_str(&format!(
-                "\n  {}\n{paragraph}",
-                paint.bold(const { head("recommended") })
+                "\n  quantiles, nearest rank\n{}",
+                self.render_quantile_table()
             ));
         }
-        text.push_str(&self.deciding_parameters(paint));
+        for advice in &self.recommendations {
+            let paragraph = wrap_text(&advice.text, 4, 100);
+            text.push_str(&format!(
+                "\n  {}\n{paragraph}",
+                paint.bold(const { checked_heading("recommended") })
+            ));
+        }
+        text.push_str(&self.render_deciding_parameters(paint));
         text
     }
 
     /// Renders the Pareto plot, if there are enough cells for it to be useful.
-    fn plot(&self) -> String {
+    fn render_pareto_plot(&self) -> String {
         match self.pareto_plot().filter(|_| self.table.cells.len() >= PLOT_CELLS_MIN) {
-            Some(plane) => format!("\n{}", plane.text()),
+            Some(plane) => format!("\n{}", plane.render_text()),
             None => String::new(),
         }
     }
 
     /// Lists the failed runs by kind, each with the command that reruns the first of them.
-    fn failures(&self) -> String {
-        let line = |f: &FailedRuns| {
-            format!("  failed  {} {}: {}\n", f.runs, f.kind, self.rerun_command(f))
+    fn render_failures(&self) -> String {
+        let line = |f: &FailedRunGroup| {
+            format!("  failed  {} {}: {}\n", f.run_count, f.kind, self.rerun_command(f))
         };
-        let lines: String = self.result.failures.iter().map(line).collect();
+        let lines: String = self.result.failures_by_kind.iter().map(line).collect();
         if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
 
     /// Renders which parameters decide the study's bound: the effect of each in turn, and the
     /// conclusion.
-    fn deciding_parameters(&self, paint: Paint) -> String {
+    fn render_deciding_parameters(&self, paint: ColourMode) -> String {
         let Some(bound) = &self.study.turns else { return String::new() };
-        let (unit, scale) = self.scale(bound.column);
+        let (unit, scale) = self.display_unit(bound.column);
         let name = format!("{} {unit}", self.study.columns[bound.column].name);
         let mut text = String::new();
-        let steps = self.table.ladder(self.study, bound.column);
+        let steps = self.table.stepwise_param_effects(self.study, bound.column);
         if !steps.is_empty() {
             let [parameter, from, to, afterwards] =
-                const { heads(["parameter", "from", "to", "afterwards"]) };
-            let mut rows = vec![row([parameter, from, to, name.trim_end(), afterwards])];
+                const { checked_headings(["parameter", "from", "to", "afterwards"]) };
+            let mut rows = vec![table_row([parameter, from, to, name.trim_end(), afterwards])];
             rows.extend(steps.iter().map(|step| {
-                let [before, after] = step.means.map(|mean| figure(mean / scale));
+                let [before, after] = step.means.map(|mean| format_significant(mean / scale));
                 let [from, to] = &step.values;
-                row([&self.study.params[step.param].name, from, to, &before, &after])
+                table_row([&self.study.params[step.param].name, from, to, &before, &after])
             }));
-            let title = paint.bold(const { head("effect of each parameter") });
-            text.push_str(&format!("\n  {title}\n{}", table(rows, 4, Some(3))));
+            let title = paint.bold(const { checked_heading("effect of each parameter") });
+            text.push_str(&format!("\n  {title}\n{}", render_table(rows, 4, Some(3))));
         }
-        let paragraph = wrapped(&self.table.turns(self.study, bound), 4, 100);
-        text + &format!("\n  {}\n{paragraph}", paint.bold(const { head("deciding parameters") }))
+        let paragraph =
+            wrap_text(&self.table.describe_where_bound_holds(self.study, bound), 4, 100);
+        text + &format!(
+            "\n  {}\n{paragraph}",
+            paint.bold(const { checked_heading("deciding parameters") })
+        )
     }
 
-    pub(super) fn means(&self) -> Vec<Vec<String>> {
+    pub(super) fn means_table_rows(&self) -> Vec<Vec<String>> {
         let columns = 0..self.study.columns.len();
-        let scales: Vec<(String, f64)> = columns.clone().map(|c| self.scale(c)).collect();
+        let scales: Vec<(String, f64)> = columns.clone().map(|c| self.display_unit(c)).collect();
         let mut head = vec![String::new()];
         head.extend(self.study.params.iter().map(|p| p.name.clone()));
         head.extend(
             columns.clone().map(|c| format!("{} {}", self.study.columns[c].name, scales[c].0)),
         );
-        head.push(const { glossary::head("runs_failed") }.to_string());
+        head.push(const { glossary::checked_heading("runs_failed") }.to_string());
         let mut rows = vec![head.iter().map(|h| h.trim_end().to_string()).collect::<Vec<_>>()];
         for (i, cell) in self.table.cells.iter().enumerate() {
-            let mut row = vec![self.marks(i)];
+            let mut row = vec![self.cell_marks(i)];
             row.extend(cell.params.iter().cloned());
-            row.extend(columns.clone().map(|c| interval(cell.summaries[c].as_ref(), scales[c].1)));
-            row.push(self.result.failed[i].to_string());
+            row.extend(
+                columns
+                    .clone()
+                    .map(|c| format_mean_with_interval(cell.summaries[c].as_ref(), scales[c].1)),
+            );
+            row.push(self.result.failed_runs_per_cell[i].to_string());
             rows.push(row);
         }
         rows
     }
 
-    pub(super) fn legend(&self) -> String {
-        let several = self.table.cells.iter().any(|c| seed_count(c) >= INTERVAL_SEEDS);
+    pub(super) fn render_legend(&self) -> String {
+        let several = self.table.cells.iter().any(|c| seed_count(c) >= INTERVAL_SEEDS_MIN);
         let bootstrap = format!(
             "Values are means, with 95% confidence intervals in brackets ({RESAMPLES} bootstrap \
              resamples). Differences between cells are paired by seed."
@@ -120,7 +131,7 @@ impl StudyReport<'_> {
         } else {
             "Values are means. Confidence intervals need at least 3 seeds."
         };
-        let mut text = format!("\n{}", wrapped(paragraph, 2, 100));
+        let mut text = format!("\n{}", wrap_text(paragraph, 2, 100));
         let mut add_line = |applies: bool, line: String| {
             if applies {
                 text.push_str(&format!("  {line}\n"));
@@ -129,38 +140,44 @@ impl StudyReport<'_> {
         let columns: Vec<&str> =
             self.study.minimise.iter().map(|c| self.study.columns[*c].name.as_str()).collect();
         let bounds: Vec<&str> = self.study.constraints.iter().map(|c| c.text.as_str()).collect();
-        let several = self.advice.iter().any(|a| !a.as_good.is_empty());
+        let several = self.recommendations.iter().any(|a| !a.as_good.is_empty());
         let equals = if several { ", or statistically indistinguishable from it" } else { "" };
-        add_line(!self.advice.is_empty(), format!("> recommended{equals}"));
+        add_line(!self.recommendations.is_empty(), format!("> recommended{equals}"));
         add_line(!columns.is_empty(), format!("* on the Pareto front of {}", columns.join(", ")));
         add_line(!bounds.is_empty(), format!("x violates a constraint: {}", bounds.join(", ")));
         text
     }
 
-    fn quantiles(&self) -> String {
-        let words = const { heads(["column", "seeds", "p10", "p50", "p90", "p99", "p999", "max"]) };
+    fn render_quantile_table(&self) -> String {
+        let words = const {
+            checked_headings(["column", "seeds", "p10", "p50", "p90", "p99", "p999", "max"])
+        };
         let params = self.study.params.iter().map(|p| p.name.as_str());
         let head = params.chain(words).map(str::to_string);
         let mut rows = vec![head.collect::<Vec<_>>()];
         for c in 0..self.study.columns.len() {
-            let (unit, scale) = self.scale(c);
+            let (unit, scale) = self.display_unit(c);
             for cell in &self.table.cells {
                 let Some(s) = &cell.summaries[c] else { continue };
                 let mut row = cell.params.clone();
                 row.push(format!("{} {unit}", self.study.columns[c].name).trim_end().to_string());
                 row.push(s.seeds.to_string());
                 let numbers = [s.p10, s.p50, s.p90, s.p99, s.p999, s.max];
-                row.extend(numbers.iter().map(|n| figure(n / scale)));
+                row.extend(numbers.iter().map(|n| format_significant(n / scale)));
                 rows.push(row);
             }
         }
-        table(rows, 4, Some(self.study.params.len() + 1))
+        render_table(rows, 4, Some(self.study.params.len() + 1))
     }
 }
 
 /// Formats a mean with its confidence interval, both divided by `scale`.
-pub fn interval(summary: Option<&Summary>, scale: f64) -> String {
+pub fn format_mean_with_interval(summary: Option<&SummaryStatistics>, scale: f64) -> String {
     let Some(s) = summary else { return "-".to_string() };
-    let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| figure(n / scale));
-    if low == high || s.seeds < INTERVAL_SEEDS { mean } else { format!("{mean} [{low}, {high}]") }
+    let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| format_significant(n / scale));
+    if low == high || s.seeds < INTERVAL_SEEDS_MIN {
+        mean
+    } else {
+        format!("{mean} [{low}, {high}]")
+    }
 }

@@ -1,6 +1,6 @@
 //! A sweep's failures for CI jobs: JUnit XML, Markdown, a list of failed seeds, and, if GitHub's
 //! environment variables are set, annotations and a step summary. All formats group failures by
-//! [`Kind`]. A kind that is in the file of known failures is labelled as seen before, and with
+//! [`FailureKindKey`]. A kind that is in the file of known failures is labelled as seen before, and with
 //! `--new-only` does not fail the sweep.
 //!
 //! Files are rewritten after each scenario, so an interrupted sweep of several scenarios leaves its
@@ -13,18 +13,18 @@ use std::path::{Path, PathBuf};
 use host::text::is_toml;
 use kernel::origin;
 use kernel::sweep::SweepResult;
-use kernel::sweep::kind::{self, Kind};
+use kernel::sweep::kind::{self, FailureKindKey};
 
-use super::suite::Suite;
+use super::suite::SweepSuite;
 use super::{github, junit, markdown};
-use crate::terminal::err_raw;
+use crate::terminal::print_stderr_raw;
 use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::session::Session;
 
 /// The files that a sweep writes for a CI job, and the one that it reads.
 #[derive(Clone, Debug, Default)]
-pub struct Files {
+pub struct CiFiles {
     /// Where to write JUnit XML.
     pub junit: Option<PathBuf>,
     /// Where to write the Markdown summary.
@@ -32,27 +32,27 @@ pub struct Files {
     /// Where to write the list of failed seeds.
     pub failed_seeds: Option<PathBuf>,
     /// The file of known failure kinds.
-    pub known: Option<PathBuf>,
-    /// Whether to write this sweep's kinds into `known`.
-    pub remember: bool,
+    pub known_failures: Option<PathBuf>,
+    /// Whether to write this sweep's kinds into `known_failures`.
+    pub updates_known_failures: bool,
 }
 
 /// Collects the failures of one or more sweeps, and writes them in the CI formats.
-pub struct Findings {
-    files: Files,
+pub struct CiReporter {
+    files: CiFiles,
     /// Whether several scenarios are swept, so that each failed seed is listed with its scenario.
     has_several_scenarios: bool,
-    known: BTreeSet<Kind>,
-    root: PathBuf,
-    home: &'static str,
-    suites: Vec<Suite>,
+    known_failures: BTreeSet<FailureKindKey>,
+    project_root: PathBuf,
+    library_dir: &'static str,
+    suites: Vec<SweepSuite>,
 }
 
-impl Findings {
+impl CiReporter {
     /// Reads the known failures and checks that the output files are writable, before any seed
     /// runs.
-    pub fn new(session: &Session, files: &Files, several: bool) -> Result<Findings, Error> {
-        let remembered = files.known.as_ref().filter(|_| files.remember);
+    pub fn new(session: &Session, files: &CiFiles, several: bool) -> Result<CiReporter, Error> {
+        let remembered = files.known_failures.as_ref().filter(|_| files.updates_known_failures);
         let reports = [(files.junit.as_ref(), "xml"), (files.markdown.as_ref(), "md")];
         let plain = [(files.failed_seeds.as_ref(), "txt"), (remembered, "jsonl")];
         let mut taken = BTreeSet::new();
@@ -73,81 +73,89 @@ impl Findings {
                 .filter(|e| !e.eq_ignore_ascii_case("toml"));
             check_writable(path, extension.unwrap_or(default_extension))?;
         }
-        let known = files.known.as_deref().map(kind::read).transpose()?.unwrap_or_default();
-        let root = session.root();
-        let home = session.registry.home();
-        Ok(Findings {
+        let known_failures = files
+            .known_failures
+            .as_deref()
+            .map(kind::read_known_failures)
+            .transpose()?
+            .unwrap_or_default();
+        let project_root = session.project_root();
+        let library_dir = session.registry.home();
+        Ok(CiReporter {
             files: files.clone(),
             has_several_scenarios: several,
-            known,
-            root,
-            home,
+            known_failures,
+            project_root,
+            library_dir,
             suites: Vec::new(),
         })
     }
 
     /// The known failure kinds.
-    pub fn known(&self) -> &BTreeSet<Kind> {
-        &self.known
+    pub fn known_failures(&self) -> &BTreeSet<FailureKindKey> {
+        &self.known_failures
     }
 
     /// Adds a sweep, and writes every file.
-    pub fn add(&mut self, result: &SweepResult) -> Result<(), Error> {
-        let suite = Suite::new(result, self.scenario_file(&result.spec.scenario));
+    pub fn add_sweep(&mut self, result: &SweepResult) -> Result<(), Error> {
+        let suite = SweepSuite::new(result, self.scenario_file(&result.run_spec.scenario));
         let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         if set("GITHUB_ACTIONS").is_some_and(|value| value == "true") {
-            err_raw(&github::annotations(&suite));
+            print_stderr_raw(&github::render_github_annotations(&suite));
         }
         if let Some(path) = set("GITHUB_STEP_SUMMARY").as_deref().map(Path::new) {
             let file = std::fs::OpenOptions::new().create(true).append(true).open(path);
-            let written =
-                file.and_then(|mut file| file.write_all(markdown::render(&suite).as_bytes()));
+            let written = file
+                .and_then(|mut file| file.write_all(markdown::render_markdown(&suite).as_bytes()));
             written.map_err(|error| Error::io(path, &error))?;
         }
         // Only a complete sweep shows that a known failure is gone.
-        let seeds = &result.seeds;
-        let is_complete =
-            seeds.listed.is_none() && seeds.shard.of == 1 && result.tally.seeds == seeds.count();
-        if let Some(path) = self.files.known.as_ref().filter(|_| self.files.remember) {
-            let mut kinds = kind::read(path)?;
+        let seeds = &result.requested_seeds;
+        let is_complete = seeds.explicit_seeds.is_none()
+            && seeds.shard.shard_count == 1
+            && result.tally.seed_count == seeds.count();
+        if let Some(path) =
+            self.files.known_failures.as_ref().filter(|_| self.files.updates_known_failures)
+        {
+            let mut kinds = kind::read_known_failures(path)?;
             kinds.retain(|kind| !is_complete || kind.scenario != suite.name);
-            kinds.extend(suite.findings.iter().map(|finding| finding.kind.clone()));
-            write_atomically(path, &kind::text(&kinds))?;
+            kinds.extend(suite.failure_groups.iter().map(|finding| finding.kind.clone()));
+            write_atomically(path, &kind::format_known_failures(&kinds))?;
         }
         self.suites.push(suite);
-        self.write()
+        self.write_files()
     }
 
     /// Returns the file of a scenario that was given by name or path, if it is in this project.
     fn scenario_file(&self, scenario_arg: &str) -> Option<String> {
         let directories = ["scenarios", "scenarios/incidents"];
-        let candidates =
-            directories.map(|directory| format!("{}/{directory}/{scenario_arg}.toml", self.home));
-        let found = candidates.into_iter().find(|place| self.root.join(place).is_file());
+        let candidates = directories
+            .map(|directory| format!("{}/{directory}/{scenario_arg}.toml", self.library_dir));
+        let found = candidates.into_iter().find(|place| self.project_root.join(place).is_file());
         is_toml(scenario_arg).then(|| scenario_arg.to_string()).or(found)
     }
 
     /// Writes the requested files.
-    pub fn write(&self) -> Result<(), Error> {
-        let Files { junit, markdown, failed_seeds, .. } = &self.files;
+    pub fn write_files(&self) -> Result<(), Error> {
+        let CiFiles { junit, markdown, failed_seeds, .. } = &self.files;
         let write = |path: &Option<PathBuf>, text: &dyn Fn() -> String| {
             path.as_ref().map_or(Ok(()), |path| write_atomically(path, &text()))
         };
-        write(junit, &|| junit::render(&self.suites))?;
-        write(markdown, &|| self.suites.iter().map(markdown::render).collect())?;
+        write(junit, &|| junit::render_junit(&self.suites))?;
+        write(markdown, &|| self.suites.iter().map(markdown::render_markdown).collect())?;
         write(failed_seeds, &|| {
-            self.suites.iter().map(|s| seeds(s, self.has_several_scenarios)).collect()
+            self.suites.iter().map(|s| format_failed_seeds(s, self.has_several_scenarios)).collect()
         })?;
         let origins =
-            self.suites.iter().filter_map(|s| Some((s.name.as_str(), s.origin.as_ref()?)));
-        failed_seeds.as_ref().map_or(Ok(()), |path| origin::write_sidecar(path, origins))
+            self.suites.iter().filter_map(|s| Some((s.name.as_str(), s.build_origin.as_ref()?)));
+        failed_seeds.as_ref().map_or(Ok(()), |path| origin::write_origin_sidecar(path, origins))
     }
 }
 
 /// Lists the failed seeds in ascending order, one per line, with the scenario's name if `named` is
 /// set.
-fn seeds(suite: &Suite, named: bool) -> String {
-    let mut seeds: Vec<u64> = suite.findings.iter().flat_map(|f| &f.seeds).copied().collect();
+fn format_failed_seeds(suite: &SweepSuite, named: bool) -> String {
+    let mut seeds: Vec<u64> = suite.failure_groups.iter().flat_map(|f| &f.seeds).copied().collect();
     seeds.sort_unstable();
     let name = if named { format!(" {}", suite.name) } else { String::new() };
     seeds.iter().map(|seed| format!("{seed}{name}\n")).collect()
@@ -156,44 +164,50 @@ fn seeds(suite: &Suite, named: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sweep::suite::Finding;
+    use crate::sweep::suite::FailureGroup;
 
     #[test]
     fn untrusted_text_is_escaped_in_every_format() {
         let hostile = "<b>&\"``x`\u{1b}[0m\n::error::100%".to_string();
-        let kind = Kind {
+        let kind = FailureKindKey {
             scenario: hostile.clone(),
             class: hostile.clone(),
             check: hostile.clone(),
             place: hostile.clone(),
         };
         let reason = hostile.clone();
-        let command = hostile.clone();
-        let findings =
-            vec![Finding { kind, seeds: vec![4], reason, command, known: false, excused: false }];
+        let rerun_command = hostile.clone();
+        let failure_groups = vec![FailureGroup {
+            kind,
+            seeds: vec![4],
+            reason,
+            rerun_command,
+            is_known: false,
+            is_excused: false,
+        }];
         let name = hostile.clone();
-        let file = Some(hostile.clone());
+        let scenario_file = Some(hostile.clone());
         let asked = hostile.clone();
-        let suite = Suite {
+        let suite = SweepSuite {
             name,
-            file,
+            scenario_file,
             seeds_and_options: asked,
-            origin: None,
+            build_origin: None,
             warning: None,
             verdict: "FAIL",
-            passed: 1,
-            seconds: 0.0,
-            findings,
+            passed_seed_count: 1,
+            elapsed_seconds: 0.0,
+            failure_groups,
             sweep_failure: None,
         };
-        let annotations = github::annotations(&suite);
+        let annotations = github::render_github_annotations(&suite);
         assert!(
             annotations.lines().count() == 1 && annotations.ends_with("%0A::error::100%25\n"),
             "{annotations}"
         );
-        assert!(markdown::render(&suite).contains("``` <b>&\"``x` [0m ::error::100% ```"));
-        assert_eq!(markdown::render(&suite).matches("``` <b>").count(), 5);
-        let xml = junit::render(&[suite]);
+        assert!(markdown::render_markdown(&suite).contains("``` <b>&\"``x` [0m ::error::100% ```"));
+        assert_eq!(markdown::render_markdown(&suite).matches("``` <b>").count(), 5);
+        let xml = junit::render_junit(&[suite]);
         assert!(!xml.contains("<b>") && !xml.contains('\u{1b}') && !xml.contains("&\""), "{xml}");
     }
 }

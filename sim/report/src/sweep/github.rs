@@ -1,22 +1,24 @@
 //! Findings as GitHub's workflow commands. Line breaks are escaped, because one would start another command.
 
-use super::suite::{Finding, KINDS_MAX, Suite};
+use super::suite::{FAILURE_KINDS_MAX, FailureGroup, SweepSuite};
 
 /// Renders one annotation per failure kind: an error, or a notice if the failure is excused.
-pub fn annotations(suite: &Suite) -> String {
+pub fn render_github_annotations(suite: &SweepSuite) -> String {
     let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
     let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
-    let file =
-        suite.file.as_ref().map_or(String::new(), |file| format!("file={},", property(file)));
+    let file = suite
+        .scenario_file
+        .as_ref()
+        .map_or(String::new(), |file| format!("file={},", property(file)));
     let line = |level: &str, title: &str, text: &str| {
         let title = property(&format!("{}: {title}", suite.name));
         format!("::{level} {file}title={title}::{}\n", data(text))
     };
-    let finding = |f: &Finding| {
-        let text = format!("{}\n{}\n{}", f.short_reason(), f.seed_list(), f.command);
-        line(if f.excused { "notice" } else { "error" }, &f.title(), &text)
+    let finding = |f: &FailureGroup| {
+        let text = format!("{}\n{}\n{}", f.short_reason(), f.format_seeds(), f.rerun_command);
+        line(if f.is_excused { "notice" } else { "error" }, &f.title(), &text)
     };
     let sweep_failure =
         suite.sweep_failure.iter().map(|why| line("error", suite.verdict, why.trim_end()));
-    suite.findings.iter().take(KINDS_MAX).map(finding).chain(sweep_failure).collect()
+    suite.failure_groups.iter().take(FAILURE_KINDS_MAX).map(finding).chain(sweep_failure).collect()
 }

@@ -5,16 +5,19 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use kernel::outcome::{Class, exit};
+use kernel::outcome::{FailureClass, exit};
 use kernel::registry::Registry;
 use kernel::sweep::SweepResult;
 
 use super::saved_plans;
-use super::summary::Summary;
-use crate::glossary::{head, heads};
-use crate::html::{Html, HtmlPage, Tone, command, number, preformatted, table, text};
-use crate::terminal::{Paint, err};
-use crate::text::{grouped, seconds};
+use super::summary::SweepSummary;
+use crate::glossary::{checked_heading, checked_headings};
+use crate::html::{
+    Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
+    sortable_table,
+};
+use crate::terminal::{ColourMode, print_stderr};
+use crate::text::{format_seconds, format_thousands};
 use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::sweep::tally::{CheckFailures, FailureExample};
@@ -22,51 +25,61 @@ use kernel::sweep::tally::{CheckFailures, FailureExample};
 /// The report's section for one scenario.
 struct ScenarioSection {
     name: String,
-    verdict: (Tone, &'static str),
-    seeds: u64,
-    failed: u64,
+    verdict: (VerdictSeverity, &'static str),
+    seed_count: u64,
+    failed_seed_count: u64,
     content: Html,
 }
 
 /// The HTML report of a sweep, to which scenarios are added one at a time.
-pub struct SweepPage {
+pub struct SweepHtmlReport {
     path: PathBuf,
     registry: &'static Registry,
     /// The total number of scenarios to sweep.
-    scenarios: usize,
+    scenario_count: usize,
     sections: Vec<ScenarioSection>,
 }
 
-impl SweepPage {
+impl SweepHtmlReport {
     /// Creates an empty report. Fails immediately if `path` is not writable.
     pub fn new(
         path: &Path,
         registry: &'static Registry,
-        scenarios: usize,
-    ) -> Result<SweepPage, Error> {
+        scenario_count: usize,
+    ) -> Result<SweepHtmlReport, Error> {
         check_writable(path, "html")?;
-        Ok(SweepPage { path: path.into(), registry, scenarios, sections: Vec::new() })
+        Ok(SweepHtmlReport { path: path.into(), registry, scenario_count, sections: Vec::new() })
     }
 
     /// Adds a scenario and rewrites the file, so that it exists however the sweep ends.
-    pub fn add(&mut self, result: &SweepResult) -> Result<(), Error> {
-        let summary = &Summary(result);
-        let SweepResult { tally, scenario, seeds, .. } = result;
+    pub fn add_scenario(&mut self, result: &SweepResult) -> Result<(), Error> {
+        let summary = &SweepSummary(result);
+        let SweepResult { tally, scenario, requested_seeds: seeds, .. } = result;
         let about = [
-            text(&format!("{}; seeds {seeds}", scenario.head.title.0)),
-            Html::element("code", "", [text(&summary.spec.changes.shell_arguments())]),
+            escaped_text(&format!("{}; seeds {seeds}", scenario.head.title.0)),
+            Html::element(
+                "code",
+                "",
+                [escaped_text(&summary.run_spec.changes.to_shell_arguments())],
+            ),
         ];
-        let mut kinds: Vec<&CheckFailures> = tally.by_check.values().collect();
-        kinds.sort_by_key(|group| Reverse(group.seeds));
+        let mut kinds: Vec<&CheckFailures> = tally.failures_by_check.values().collect();
+        kinds.sort_by_key(|group| Reverse(group.seed_count));
         let mut content = vec![Html::element("p", "soft", about)];
-        content.extend(kinds.iter().map(|group| self.failure_card(summary, group)));
+        content.extend(kinds.iter().map(|group| self.render_failure_card(summary, group)));
         let terminal_output = preformatted(
-            &(saved_plans::render(&result.replayed_plans, Paint::Off) + &summary.body(Paint::Off)),
+            &(saved_plans::render_replayed_plans(&result.replayed_plans, ColourMode::Off)
+                + &summary.render_body(ColourMode::Off)),
         );
         // If the sweep failed although no seed did, only the text summary has the reason, so show
         // it expanded.
-        let open = kinds.is_empty() && (summary.exit_code() != exit::OK || self.scenarios == 1);
-        let handle = Html::element("summary", "", [text(const { head("terminal output") })]);
+        let open =
+            kinds.is_empty() && (summary.exit_code() != exit::OK || self.scenario_count == 1);
+        let handle = Html::element(
+            "summary",
+            "",
+            [escaped_text(const { checked_heading("terminal output") })],
+        );
         content.push(if open {
             terminal_output
         } else {
@@ -77,56 +90,59 @@ impl SweepPage {
         self.sections.push(ScenarioSection {
             name: scenario.name.clone(),
             verdict: summary.verdict_label(),
-            seeds: tally.seeds,
-            failed: tally.failed,
+            seed_count: tally.seed_count,
+            failed_seed_count: tally.failed_count,
             content: content.into_iter().collect(),
         });
         self.sections.sort_by_key(|part| Reverse(part.verdict.0 as u8));
         write_atomically(&self.path, &self.render())?;
-        if self.sections.len() == self.scenarios || summary.exit_code() == exit::INTERRUPTED {
-            err(&format!("report written to {}\n", self.path.display()));
+        if self.sections.len() == self.scenario_count || summary.exit_code() == exit::INTERRUPTED {
+            print_stderr(&format!("report written to {}\n", self.path.display()));
         }
         Ok(())
     }
 
-    fn failure_card(&self, summary: &Summary<'_>, group: &CheckFailures) -> Html {
+    fn render_failure_card(&self, summary: &SweepSummary<'_>, group: &CheckFailures) -> Html {
         let examples = &group.examples;
         let soonest = examples.iter().min_by_key(|example| example.at_ns);
-        let failed = &soonest.expect("a failure group has at least one seed").failed;
-        let count_label =
-            format!("{} of {} seeds", grouped(group.seeds), grouped(summary.tally.seeds));
+        let failed = &soonest.expect("a failure group has at least one seed").failed_seed;
+        let count_label = format!(
+            "{} of {} seeds",
+            format_thousands(group.seed_count),
+            format_thousands(summary.tally.seed_count)
+        );
         let title = [
-            Html::element("span", "badge bad", [text(&failed.class)]),
-            text(failed.check.trim_matches('-')),
-            Html::element("span", "soft", [text(&count_label)]),
+            Html::element("span", "badge bad", [escaped_text(&failed.class)]),
+            escaped_text(failed.check.trim_matches('-')),
+            Html::element("span", "soft", [escaped_text(&count_label)]),
         ];
         let mut all = vec![Html::element("h3", "", title)];
         let check = self.registry.check(failed.check.split('(').next().unwrap_or_default());
-        all.extend(check.map(|check| Html::element("p", "", [text(check.about)])));
+        all.extend(check.map(|check| Html::element("p", "", [escaped_text(check.about)])));
         // A failure with a `text` is flaky or killed its process, so `run --report` would not show
         // it.
-        if failed.text.is_none() {
+        if failed.reason.is_none() {
             let report_command =
                 format!("{} --report seed-{}.html", summary.rerun_command(failed), failed.seed);
-            all.push(command(&report_command));
-            if Class::ALL.iter().any(|class| class.word() == failed.class) {
-                all.push(command(&summary.command("shrink", failed)));
+            all.push(copyable_command(&report_command));
+            if FailureClass::ALL.iter().any(|class| class.word() == failed.class) {
+                all.push(copyable_command(&summary.subcommand_line("shrink", failed)));
             }
         }
-        let row = |FailureExample { failed, at_ns, text: message, .. }: &FailureExample| {
+        let row = |FailureExample { failed_seed: failed, at_ns, reason: message, .. }: &FailureExample| {
             vec![
-                number(failed.seed as f64, &failed.seed.to_string()),
-                number(*at_ns as f64, &seconds(*at_ns)),
-                text(message),
-                command(&summary.rerun_command(failed)),
+                sortable_number(failed.seed as f64, &failed.seed.to_string()),
+                sortable_number(*at_ns as f64, &format_seconds(*at_ns)),
+                escaped_text(message),
+                copyable_command(&summary.rerun_command(failed)),
             ]
         };
-        let columns = const { heads(["seed", "failed at", "violation", "rerun"]) };
-        all.push(table(&columns, examples.iter().map(row)));
-        let more = group.seeds - examples.len() as u64;
+        let columns = const { checked_headings(["seed", "failed at", "violation", "rerun"]) };
+        all.push(sortable_table(&columns, examples.iter().map(row)));
+        let more = group.seed_count - examples.len() as u64;
         if more > 0 {
-            let more = format!("and {} more; see the results file", grouped(more));
-            all.push(Html::element("p", "soft", [text(&more)]));
+            let more = format!("and {} more; see the results file", format_thousands(more));
+            all.push(Html::element("p", "soft", [escaped_text(&more)]));
         }
         Html::element("article", "", all)
     }
@@ -134,32 +150,43 @@ impl SweepPage {
     fn render(&self) -> String {
         let worst = &self.sections[0];
         let done = self.sections.len();
-        let sum =
-            |of: fn(&ScenarioSection) -> u64| grouped(self.sections.iter().map(of).sum::<u64>());
-        let mut lead = format!("{} of {} seeds failed", sum(|p| p.failed), sum(|p| p.seeds));
+        let sum = |of: fn(&ScenarioSection) -> u64| {
+            format_thousands(self.sections.iter().map(of).sum::<u64>())
+        };
+        let mut lead =
+            format!("{} of {} seeds failed", sum(|p| p.failed_seed_count), sum(|p| p.seed_count));
         let (tone, word) = match worst.verdict {
-            (Tone::Good, _) if done < self.scenarios => (Tone::Warn, "UNFINISHED"),
-            (Tone::Good, _) if done > 1 => (Tone::Good, "PASS"),
+            (VerdictSeverity::Good, _) if done < self.scenario_count => {
+                (VerdictSeverity::Warn, "UNFINISHED")
+            }
+            (VerdictSeverity::Good, _) if done > 1 => (VerdictSeverity::Good, "PASS"),
             verdict => verdict,
         };
-        let name = if self.scenarios == 1 { &worst.name } else { "all scenarios" };
-        let mut sheet = HtmlPage::new(&format!("Sweep of {name}")).badge(tone, word);
-        if self.scenarios > 1 {
-            let bad = sum(|part| u64::from(part.verdict.0 == Tone::Bad));
-            lead += &format!("; {done} of {} scenarios swept, {bad} failed", self.scenarios);
-            let count = |n: u64| number(n as f64, &grouped(n));
+        let name = if self.scenario_count == 1 { &worst.name } else { "all scenarios" };
+        let mut sheet = HtmlPage::new(&format!("Sweep of {name}")).with_badge(tone, word);
+        if self.scenario_count > 1 {
+            let bad = sum(|part| u64::from(part.verdict.0 == VerdictSeverity::Bad));
+            lead += &format!("; {done} of {} scenarios swept, {bad} failed", self.scenario_count);
+            let count = |n: u64| sortable_number(n as f64, &format_thousands(n));
             let row = |p: &ScenarioSection| {
-                let class = if p.verdict.0 == Tone::Good { "good" } else { "bad" };
-                let verdict = Html::element("span", class, [text(p.verdict.1)]);
-                vec![text(&p.name), verdict, count(p.seeds), count(p.failed)]
+                let class = if p.verdict.0 == VerdictSeverity::Good { "good" } else { "bad" };
+                let verdict = Html::element("span", class, [escaped_text(p.verdict.1)]);
+                vec![
+                    escaped_text(&p.name),
+                    verdict,
+                    count(p.seed_count),
+                    count(p.failed_seed_count),
+                ]
             };
-            let columns = const { heads(["scenario", "verdict", "seeds", "failed"]) };
-            sheet = sheet
-                .section(const { head("verdict") }, table(&columns, self.sections.iter().map(row)));
+            let columns = const { checked_headings(["scenario", "verdict", "seeds", "failed"]) };
+            sheet = sheet.with_section(
+                const { checked_heading("verdict") },
+                sortable_table(&columns, self.sections.iter().map(row)),
+            );
         }
         for part in &self.sections {
-            sheet = sheet.section(&part.name, part.content.clone());
+            sheet = sheet.with_section(&part.name, part.content.clone());
         }
-        sheet.intro(text(&lead)).style(include_str!("html/sweep.css")).render()
+        sheet.with_intro(escaped_text(&lead)).with_style(include_str!("html/sweep.css")).render()
     }
 }

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use kernel::origin::Origin;
+use kernel::origin::RunOrigin;
 use kernel::outcome::{FaultTally, exit};
-use kernel::result::Checked;
-use kernel::saved_plans::Replayed;
-use kernel::sweep::coverage::Coverage;
-use kernel::sweep::{SweepResult, Tally};
+use kernel::result::CheckedItemCount;
+use kernel::saved_plans::PlanReplayReport;
+use kernel::sweep::coverage::FaultCoverage;
+use kernel::sweep::{SweepResult, SweepTally};
 use serde::Serialize;
 
 #[derive(Serialize)]
-struct SummaryLine<'a> {
-    summary: Summary<'a>,
+struct SummaryLineJson<'a> {
+    summary: SweepSummaryJson<'a>,
 }
 
 #[derive(Serialize)]
-struct Summary<'a> {
+struct SweepSummaryJson<'a> {
     scenario: &'a str,
     seeds: u64,
     passed: u64,
@@ -27,15 +27,15 @@ struct Summary<'a> {
     flaky: u64,
     again: u64,
     branches: u64,
-    checked: &'a [Checked],
-    kinds: Vec<FailureKind<'a>>,
-    sometimes: Vec<Sometimes<'a>>,
+    checked: &'a [CheckedItemCount],
+    kinds: Vec<FailureKindJson<'a>>,
+    sometimes: Vec<SometimesCheckJson<'a>>,
     faults: Vec<FaultTally>,
-    idle: Vec<IneffectiveFaults<'a>>,
-    measures: BTreeMap<&'a str, Metric<'a>>,
+    idle: Vec<IneffectiveFaultsJson<'a>>,
+    measures: BTreeMap<&'a str, MetricSummaryJson<'a>>,
     coverage: Option<CoverageJson<'a>>,
-    kept: &'a [Replayed],
-    origin: Option<&'a Origin>,
+    kept: &'a [PlanReplayReport],
+    origin: Option<&'a RunOrigin>,
     other_build: bool,
     differs: Option<&'a [String]>,
     upper_bound_95: Option<f64>,
@@ -46,7 +46,7 @@ struct Summary<'a> {
 }
 
 #[derive(Serialize)]
-struct FailureKind<'a> {
+struct FailureKindJson<'a> {
     class: &'a str,
     check: &'a str,
     place: &'a str,
@@ -56,21 +56,21 @@ struct FailureKind<'a> {
 }
 
 #[derive(Serialize)]
-struct Sometimes<'a> {
+struct SometimesCheckJson<'a> {
     name: &'a str,
     count: u64,
     seeds: u64,
 }
 
 #[derive(Serialize)]
-struct IneffectiveFaults<'a> {
+struct IneffectiveFaultsJson<'a> {
     kind: &'a str,
     why: &'a str,
     count: u64,
 }
 
 #[derive(Serialize)]
-struct Metric<'a> {
+struct MetricSummaryJson<'a> {
     unit: &'a str,
     p50: f64,
     max: f64,
@@ -81,11 +81,11 @@ struct Metric<'a> {
 struct CoverageJson<'a> {
     seeds: u64,
     growth: &'a [(u64, usize)],
-    pairs: Vec<CoveredPair<'a>>,
+    pairs: Vec<CoveredPairJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct CoveredPair<'a> {
+struct CoveredPairJson<'a> {
     state: &'a str,
     fault: &'a str,
     seeds: u64,
@@ -95,89 +95,86 @@ struct CoveredPair<'a> {
 /// The last line of `sweep --format json`.
 pub fn summary_json(result: &SweepResult) -> String {
     let tally = &*result.tally;
-    let sometimes = tally.sometimes.iter().map(|(name, reached)| Sometimes {
+    let sometimes = tally.sometimes_counts.iter().map(|(name, reached)| SometimesCheckJson {
         name,
-        count: reached.count,
-        seeds: reached.seeds,
+        count: reached.times_reached,
+        seeds: reached.seed_count,
     });
-    let faults = tally.faults.iter().map(|(kind, &[drawn, fired, effects])| FaultTally {
+    let faults = tally.fault_counts.iter().map(|(kind, &[drawn, fired, effects])| FaultTally {
         kind: kind.clone(),
         drawn,
         fired,
         effects,
     });
-    let idle = tally.idle_faults.iter().flat_map(|(kind, reasons)| {
-        reasons.iter().map(move |(why, &count)| IneffectiveFaults { kind, why, count })
+    let idle = tally.no_effect_faults.iter().flat_map(|(kind, reasons)| {
+        reasons.iter().map(move |(why, &count)| IneffectiveFaultsJson { kind, why, count })
     });
-    let summary = Summary {
+    let summary = SweepSummaryJson {
         scenario: &result.scenario.name,
-        seeds: tally.seeds,
-        passed: tally.passed(),
-        failed: tally.failed,
-        shown: tally.shown,
-        vacuous: tally.vacuous,
-        unknown: tally.unknown.seeds,
-        flaky: tally.flaky,
-        again: tally.reruns,
-        branches: tally.branches.0,
-        checked: &tally.checked,
-        kinds: kinds(tally),
+        seeds: tally.seed_count,
+        passed: tally.passed_count(),
+        failed: tally.failed_count,
+        shown: tally.symptoms_shown_count,
+        vacuous: tally.vacuous_count,
+        unknown: tally.unknown_verdicts.count,
+        flaky: tally.flaky_count,
+        again: tally.rerun_count,
+        branches: tally.branch_and_seed_counts.0,
+        checked: &tally.checked_totals,
+        kinds: failure_kinds_json(tally),
         sometimes: sometimes.collect(),
         faults: faults.collect(),
         idle: idle.collect(),
         measures: tally
             .metric_names()
-            .filter_map(|name| Some((name, metric(tally, name)?)))
+            .filter_map(|name| Some((name, metric_json(tally, name)?)))
             .collect(),
-        coverage: covered(&tally.coverage),
+        coverage: coverage_json(&tally.coverage),
         kept: &result.replayed_plans,
         origin: result.origin.as_ref(),
-        other_build: result.other_build.is_some(),
+        other_build: result.build_mismatch.is_some(),
         differs: result
-            .other_build
+            .build_mismatch
             .as_ref()
             .map_or(Some(&[]), |other| other.changed_tables.as_deref()),
         upper_bound_95: tally.failure_rate_bound(),
         seconds: result.elapsed.as_secs_f64(),
-        cut_short: tally.cut_short,
+        cut_short: tally.ran_out_of_time,
         interrupted: result.exit_code() == exit::INTERRUPTED,
         exit: result.exit_code(),
     };
-    kernel::json::line(&SummaryLine { summary })
+    kernel::json::to_json_line(&SummaryLineJson { summary })
 }
 
-fn kinds(tally: &Tally) -> Vec<FailureKind<'_>> {
-    let kinds = tally.kinds.iter().map(|(kind, alike)| FailureKind {
+fn failure_kinds_json(tally: &SweepTally) -> Vec<FailureKindJson<'_>> {
+    let kinds = tally.failures_by_kind.iter().map(|(kind, alike)| FailureKindJson {
         class: &kind.class,
         check: &kind.check,
         place: &kind.place,
         seeds: alike.seeds.len(),
         first_seed: alike.seeds[0],
-        seen_before: tally.known.contains(kind),
+        seen_before: tally.known_failure_kinds.contains(kind),
     });
     kinds.collect()
 }
 
-fn metric<'a>(tally: &'a Tally, name: &str) -> Option<Metric<'a>> {
-    let spread = tally.metric(name)?;
-    Some(Metric {
+fn metric_json<'a>(tally: &'a SweepTally, name: &str) -> Option<MetricSummaryJson<'a>> {
+    let spread = tally.metric_summary(name)?;
+    Some(MetricSummaryJson {
         unit: spread.unit,
         p50: spread.p50,
         max: spread.max,
-        seeds_nonzero: spread.seeds_nonzero,
+        seeds_nonzero: spread.nonzero_seed_count,
     })
 }
 
-fn covered(coverage: &Coverage) -> Option<CoverageJson<'_>> {
-    let pairs = coverage.pairs.iter().map(|((state, fault), &(seeds, first_seed))| CoveredPair {
-        state,
-        fault,
-        seeds,
-        first_seed,
+fn coverage_json(coverage: &FaultCoverage) -> Option<CoverageJson<'_>> {
+    let pairs = coverage.hits_by_pair.iter().map(|((state, fault), &(seeds, first_seed))| {
+        CoveredPairJson { state, fault, seeds, first_seed }
     });
-    (coverage.seeds > 0).then(|| CoverageJson {
-        seeds: coverage.seeds,
-        growth: &coverage.growth,
+    (coverage.seed_count > 0).then(|| CoverageJson {
+        seeds: coverage.seed_count,
+        growth: &coverage.growth_curve,
         pairs: pairs.collect(),
     })
 }

@@ -1,17 +1,19 @@
 //! The table of saved plans that were replayed before a sweep.
 
 use kernel::outcome::exit;
-use kernel::saved_plans::{Replayed, Status};
+use kernel::saved_plans::{PlanReplayReport, PlanReplayStatus};
 
-use crate::table::{row, table};
-use crate::terminal::Paint;
+use crate::table::{render_table, table_row};
+use crate::terminal::ColourMode;
 
 /// Renders the table, or an empty string if no plan was replayed.
-pub fn render(replayed: &[Replayed], paint: Paint) -> String {
-    let line = |r: &Replayed| {
+pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -> String {
+    let line = |r: &PlanReplayReport| {
         let word = r.status.word().replace('_', " ");
         let word = match (r.code, r.status) {
-            (exit::OK, Status::Missed | Status::Unreadable) => paint.warn(&word),
+            (exit::OK, PlanReplayStatus::Missed | PlanReplayStatus::Unreadable) => {
+                paint.warn(&word)
+            }
             (exit::OK, _) => paint.good(&word),
             _ => paint.bad(&word),
         };
@@ -22,23 +24,24 @@ pub fn render(replayed: &[Replayed], paint: Paint) -> String {
             (_, true) => "updated".to_string(),
             _ => format!("changed since saved: {}", r.stale.join(", ")),
         };
-        row([&word, &r.check, &name, &other, rerun])
+        table_row([&word, &r.check, &name, &other, rerun])
     };
     if replayed.is_empty() {
         return String::new();
     }
-    let why =
-        |r: &Replayed| r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")));
+    let why = |r: &PlanReplayReport| {
+        r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")))
+    };
     let mut why: String = replayed.iter().filter_map(why).collect();
-    if replayed.iter().any(|r| r.status == Status::Missed) {
+    if replayed.iter().any(|r| r.status == PlanReplayStatus::Missed) {
         let means = "its faults no longer trigger the injected bug; run `shrink` on a seed again";
         why.push_str(&format!("    missed: {means}\n"));
     }
-    if replayed.iter().any(|r| r.status == Status::Passes && !r.stale.is_empty()) {
+    if replayed.iter().any(|r| r.status == PlanReplayStatus::Passes && !r.stale.is_empty()) {
         why.push_str(
             "    passes: this build runs the plan differently, so a pass alone does not prove a \
              fix\n",
         );
     }
-    format!("  saved plans\n{}{why}\n", table(replayed.iter().map(line).collect(), 4, None))
+    format!("  saved plans\n{}{why}\n", render_table(replayed.iter().map(line).collect(), 4, None))
 }

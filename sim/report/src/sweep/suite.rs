@@ -1,111 +1,112 @@
 //! The data that the CI formats share: the failures of one scenario's sweep, grouped by kind.
 
-use kernel::origin::Origin;
+use kernel::origin::RunOrigin;
 use kernel::outcome::exit;
 use kernel::sweep::SweepResult;
-use kernel::sweep::kind::Kind;
-use kernel::sweep::tally::KindFailures;
+use kernel::sweep::kind::FailureKindKey;
+use kernel::sweep::tally::FailuresOfKind;
 
-use super::summary::Summary;
-use crate::table::truncated;
-use crate::terminal::Paint;
-use crate::text::grouped;
+use super::summary::SweepSummary;
+use crate::table::truncate_line;
+use crate::terminal::ColourMode;
+use crate::text::format_thousands;
 
 /// The maximum number of seeds listed per failure kind.
 const LISTED_SEEDS_MAX: usize = 10;
 /// The maximum number of failure kinds reported. GitHub limits a step summary to 1 MiB.
-pub const KINDS_MAX: usize = 100;
+pub const FAILURE_KINDS_MAX: usize = 100;
 /// The maximum length of a failure message, in characters.
-pub const REASON_MAX: usize = 300;
+pub const REASON_CHARS_MAX: usize = 300;
 
 /// A group of seeds with the same kind of failure.
-pub struct Finding {
-    pub kind: Kind,
+pub struct FailureGroup {
+    pub kind: FailureKindKey,
     pub seeds: Vec<u64>,
     /// The failure message of the first seed.
     pub reason: String,
-    pub command: String,
-    pub known: bool,
+    pub rerun_command: String,
+    pub is_known: bool,
     /// Whether this is a known failure that `--new-only` ignores.
-    pub excused: bool,
+    pub is_excused: bool,
 }
 
 /// The sweep of one scenario.
-pub struct Suite {
+pub struct SweepSuite {
     pub name: String,
     /// The scenario's file, if it is in this project.
-    pub file: Option<String>,
+    pub scenario_file: Option<String>,
     /// The seeds that were swept, and the options that modified the scenario.
     pub seeds_and_options: String,
     /// The build that ran the seeds.
-    pub origin: Option<Origin>,
+    pub build_origin: Option<RunOrigin>,
     /// A warning that seeds which were recorded as failing have now passed.
     pub warning: Option<String>,
     pub verdict: &'static str,
-    pub passed: u64,
-    pub seconds: f64,
-    pub findings: Vec<Finding>,
+    pub passed_seed_count: u64,
+    pub elapsed_seconds: f64,
+    pub failure_groups: Vec<FailureGroup>,
     /// Why the sweep fails apart from its failed seeds, if it does.
     pub sweep_failure: Option<String>,
 }
 
-impl Finding {
+impl FailureGroup {
     pub fn title(&self) -> String {
-        let seen = if self.known { ", seen before" } else { "" };
+        let seen = if self.is_known { ", seen before" } else { "" };
         format!("{} ({}{seen})", self.kind.check, self.kind.class)
     }
 
     pub fn short_reason(&self) -> String {
-        truncated(&self.reason, REASON_MAX)
+        truncate_line(&self.reason, REASON_CHARS_MAX)
     }
 
     /// Lists the seeds, for example `3 seeds: 4, 9, 61`.
-    pub fn seed_list(&self) -> String {
+    pub fn format_seeds(&self) -> String {
         let seeds: Vec<String> =
             self.seeds.iter().take(LISTED_SEEDS_MAX).map(u64::to_string).collect();
         match self.seeds.len() {
             1 => format!("seed {}", seeds[0]),
             n if n > LISTED_SEEDS_MAX => {
-                format!("{} seeds: {}, ...", grouped(n as u64), seeds.join(", "))
+                format!("{} seeds: {}, ...", format_thousands(n as u64), seeds.join(", "))
             }
             n => format!("{n} seeds: {}", seeds.join(", ")),
         }
     }
 }
 
-impl Suite {
-    pub fn new(result: &SweepResult, file: Option<String>) -> Suite {
-        let summary = Summary(result);
+impl SweepSuite {
+    pub fn new(result: &SweepResult, scenario_file: Option<String>) -> SweepSuite {
+        let summary = SweepSummary(result);
         let tally = &result.tally;
-        let finding = |(kind, group): (&Kind, &KindFailures)| {
-            let known = tally.known.contains(kind);
-            Finding {
+        let finding = |(kind, group): (&FailureKindKey, &FailuresOfKind)| {
+            let is_known = tally.known_failure_kinds.contains(kind);
+            FailureGroup {
                 kind: kind.clone(),
                 seeds: group.seeds.clone(),
-                reason: group.first.text.clone(),
-                command: summary.portable_rerun_command(&group.first.failed),
-                known,
-                excused: known && tally.new_only,
+                reason: group.first_example.reason.clone(),
+                rerun_command: summary.portable_rerun_command(&group.first_example.failed_seed),
+                is_known,
+                is_excused: is_known && tally.fail_on_new_only,
             }
         };
-        let mut findings: Vec<Finding> = tally.kinds.iter().map(finding).collect();
-        findings.sort_by_key(|finding| (finding.known, finding.seeds[0]));
-        Suite {
+        let mut failure_groups: Vec<FailureGroup> =
+            tally.failures_by_kind.iter().map(finding).collect();
+        failure_groups.sort_by_key(|finding| (finding.is_known, finding.seeds[0]));
+        SweepSuite {
             name: result.scenario.name.clone(),
-            file,
+            scenario_file,
             seeds_and_options: format!(
                 "seeds {}{}",
-                result.seeds,
-                result.spec.changes.shell_arguments()
+                result.requested_seeds,
+                result.run_spec.changes.to_shell_arguments()
             ),
-            origin: result.origin.clone(),
-            warning: result.warning.clone(),
+            build_origin: result.origin.clone(),
+            warning: result.not_reproduced_warning.clone(),
             verdict: summary.verdict_label().1,
-            passed: tally.passed(),
-            seconds: result.elapsed.as_secs_f64(),
-            findings,
-            sweep_failure: (result.exit_code_without_seeds() != exit::OK)
-                .then(|| summary.reasons(Paint::Off)),
+            passed_seed_count: tally.passed_count(),
+            elapsed_seconds: result.elapsed.as_secs_f64(),
+            failure_groups,
+            sweep_failure: (result.exit_code_ignoring_seeds() != exit::OK)
+                .then(|| summary.render_sweep_failures(ColourMode::Off)),
         }
     }
 }

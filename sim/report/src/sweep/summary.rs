@@ -5,27 +5,27 @@
 
 use std::ops::Deref;
 
-use host::text::quoted;
+use host::text::shell_quote;
 use kernel::outcome::{Verdict, exit};
 use kernel::sweep::tally::{
-    FailedSeed, FaultCounts, Inconclusive, KindFailures, MetricSummary, ReachCounts,
+    FailedSeed, FailuresOfKind, FaultCounts, InconclusiveSeeds, MetricSummary, SometimesCounts,
 };
-use kernel::sweep::{Gap, SweepResult};
+use kernel::sweep::{MergeGap, SweepResult};
 
 use super::{coverage, saved_plans};
-use crate::glossary::{head, heads};
-use crate::html::Tone;
+use crate::glossary::{checked_heading, checked_headings};
+use crate::html::VerdictSeverity;
 use crate::run::idle::format_reasons;
-use crate::run::text::{labelled, listed_metrics};
-use crate::table::{row, table};
-use crate::terminal::Paint;
-use crate::text::{counted, grouped, quantity};
+use crate::run::text::{format_labelled, listed_metrics};
+use crate::table::{render_table, table_row};
+use crate::terminal::ColourMode;
+use crate::text::{format_count, format_quantity, format_thousands};
 
 /// The text of a sweep's result.
 #[derive(Clone, Copy)]
-pub struct Summary<'a>(pub &'a SweepResult);
+pub struct SweepSummary<'a>(pub &'a SweepResult);
 
-impl Deref for Summary<'_> {
+impl Deref for SweepSummary<'_> {
     type Target = SweepResult;
 
     fn deref(&self) -> &SweepResult {
@@ -33,51 +33,56 @@ impl Deref for Summary<'_> {
     }
 }
 
-impl Summary<'_> {
+impl SweepSummary<'_> {
     /// The whole summary, for stdout.
     pub fn render(&self) -> String {
         let seconds = self.elapsed.as_secs_f64();
-        let paint = Paint::stdout();
+        let paint = ColourMode::for_stdout();
         let verdict = match self.verdict_label() {
-            (Tone::Good, word) => paint.good(word),
-            (Tone::Warn, word) => paint.warn(word),
-            (Tone::Bad, word) => paint.bad(word),
+            (VerdictSeverity::Good, word) => paint.good(word),
+            (VerdictSeverity::Warn, word) => paint.warn(word),
+            (VerdictSeverity::Bad, word) => paint.bad(word),
         };
         let name = &self.scenario.name;
-        let seeds = &self.seeds;
-        let done = grouped(self.tally.seeds);
-        let all = grouped(seeds.count());
+        let seeds = &self.requested_seeds;
+        let done = format_thousands(self.tally.seed_count);
+        let all = format_thousands(seeds.count());
         let resume_hint =
             if self.exit_code() == exit::INTERRUPTED { "; run it again to resume" } else { "" };
-        let change_args = self.spec.changes.shell_arguments();
+        let change_args = self.run_spec.changes.to_shell_arguments();
         let origin = self.origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
         format!(
             "{name}   seeds {seeds}  {change_args}  {done} of {all} in {seconds:.1} s   {verdict}{resume_hint}\n\n\
              {}{}{origin}  results    {}\n\n",
-            saved_plans::render(&self.replayed_plans, paint),
-            self.body(paint),
-            self.results.display()
+            saved_plans::render_replayed_plans(&self.replayed_plans, paint),
+            self.render_body(paint),
+            self.results_path.display()
         )
     }
 
     /// The sweep's verdict.
-    pub fn verdict_label(&self) -> (Tone, &'static str) {
+    pub fn verdict_label(&self) -> (VerdictSeverity, &'static str) {
         match self.exit_code() {
-            exit::OK if self.scenario.shows.is_some() => (Tone::Good, "SHOWN"),
-            exit::OK => (Tone::Good, "PASS"),
+            exit::OK if self.scenario.shows.is_some() => (VerdictSeverity::Good, "SHOWN"),
+            exit::OK => (VerdictSeverity::Good, "PASS"),
             exit::NOT_SHOWN if self.tally.symptoms_shown(&self.scenario) == Some(false) => {
-                (Tone::Bad, "NOT SHOWN")
+                (VerdictSeverity::Bad, "NOT SHOWN")
             }
-            exit::LIMIT if self.tally.too_few_seeds(&self.scenario) => (Tone::Bad, "OUT OF TIME"),
-            exit::VACUOUS => (Tone::Bad, "NOT TESTED"),
-            exit::INTERRUPTED => (Tone::Warn, "INTERRUPTED"),
-            _ => (Tone::Bad, "FAIL"),
+            exit::LIMIT if self.tally.too_few_seeds(&self.scenario) => {
+                (VerdictSeverity::Bad, "OUT OF TIME")
+            }
+            exit::VACUOUS => (VerdictSeverity::Bad, "NOT TESTED"),
+            exit::INTERRUPTED => (VerdictSeverity::Warn, "INTERRUPTED"),
+            _ => (VerdictSeverity::Bad, "FAIL"),
         }
     }
 
     /// Returns the command that reproduces a failure.
     pub fn rerun_command(&self, failed: &FailedSeed) -> String {
-        self.command(if failed.class == Verdict::Flaky.word() { "verify" } else { "run" }, failed)
+        self.subcommand_line(
+            if failed.class == Verdict::Flaky.word() { "verify" } else { "run" },
+            failed,
+        )
     }
 
     /// Returns the rerun command for a report that may be read later with another build: it names
@@ -85,50 +90,63 @@ impl Summary<'_> {
     pub fn portable_rerun_command(&self, failed: &FailedSeed) -> String {
         let command = self.rerun_command(failed);
         match self.origin.as_ref().filter(|_| failed.class != Verdict::Flaky.word()) {
-            Some(origin) => format!("{command} --recorded-by {}", origin.token()),
+            Some(origin) => format!("{command} --recorded-by {}", origin.to_recorded_by_arg()),
             None => command,
         }
     }
 
     /// Returns the command line that applies the subcommand `verb` to the failed run.
-    pub fn command(&self, verb: &str, failed: &FailedSeed) -> String {
-        let program = self.program;
-        let scenario_arg = quoted(&self.spec.scenario);
+    pub fn subcommand_line(&self, verb: &str, failed: &FailedSeed) -> String {
+        let program = self.program_name;
+        let scenario_arg = shell_quote(&self.run_spec.scenario);
         let seed = failed.seed;
         let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
         format!(
             "{program} {verb} {scenario_arg} --seed {seed}{}{branch}",
-            self.spec.changes.shell_arguments()
+            self.run_spec.changes.to_shell_arguments()
         )
     }
 
     /// A line for each gap in merged results.
-    pub fn notes(&self) -> impl Iterator<Item = String> {
-        self.0.gaps.iter().map(|gap| match gap {
-            Gap::Seeds { count, first } => {
-                let named: Vec<String> = first.iter().map(u64::to_string).collect();
+    pub fn merge_gap_notes(&self) -> impl Iterator<Item = String> {
+        self.0.merge_gaps.iter().map(|gap| match gap {
+            MergeGap::MissingSeeds { count, first_seeds } => {
+                let named: Vec<String> = first_seeds.iter().map(u64::to_string).collect();
                 let more = if *count as usize > named.len() { ", ..." } else { "" };
-                format!("{} seeds are missing: {}{more}", grouped(*count), named.join(", "))
-            }
-            Gap::Shard { shard, finished, total, command } => {
                 format!(
-                    "shard {shard} has {} of {} seeds:  {command}",
-                    grouped(*finished),
-                    grouped(*total)
+                    "{} seeds are missing: {}{more}",
+                    format_thousands(*count),
+                    named.join(", ")
                 )
             }
-            Gap::Directory(dir) => format!("{} contains no sweep results", dir.display()),
+            MergeGap::IncompleteShard {
+                shard,
+                finished_seeds,
+                total_seeds,
+                resume_command: command,
+            } => {
+                format!(
+                    "shard {shard} has {} of {} seeds:  {command}",
+                    format_thousands(*finished_seeds),
+                    format_thousands(*total_seeds)
+                )
+            }
+            MergeGap::DirWithoutSweep(dir) => {
+                format!("{} contains no sweep results", dir.display())
+            }
             other => format!("{other:?}"),
         })
     }
 
     /// Renders the part of the summary that does not depend on wall-clock time: everything except
     /// the header, the saved plans and the footer.
-    pub fn body(&self, paint: Paint) -> String {
-        let notes: String = self.notes().map(|note| format!("  {note}\n")).collect();
-        let failures = self.failures(paint);
-        let sometimes = self.sometimes(paint);
-        if self.tally.mistake.is_some() && self.tally.failed == self.tally.seeds {
+    pub fn render_body(&self, paint: ColourMode) -> String {
+        let notes: String = self.merge_gap_notes().map(|note| format!("  {note}\n")).collect();
+        let failures = self.render_failed_seeds(paint);
+        let sometimes = self.render_sometimes_checks(paint);
+        if self.tally.first_test_mistake.is_some()
+            && self.tally.failed_count == self.tally.seed_count
+        {
             // If the test itself is broken, its faults and metrics are meaningless.
             return format!("{notes}{failures}\n");
         }
@@ -136,110 +154,140 @@ impl Summary<'_> {
             notes,
             failures,
             sometimes,
-            self.faults(paint),
-            coverage::render(&self.tally.coverage),
-            self.metrics(),
+            self.render_fault_counts(paint),
+            coverage::render_coverage(&self.tally.coverage),
+            self.render_metrics(),
         ];
         let mut text: String =
             parts.into_iter().filter(|p| !p.is_empty()).map(|p| format!("{p}\n")).collect();
-        text.push_str(&self.verdict(paint));
+        text.push_str(&self.render_verdict(paint));
         text
     }
 
     /// Lists the reasons, other than failed seeds, why the sweep may fail, one per line.
-    pub fn reasons(&self, paint: Paint) -> String {
-        let notes = self.notes().map(|note| format!("  {note}\n"));
-        let unreached = self.tally.unreached(&self.scenario);
+    pub fn render_sweep_failures(&self, paint: ColourMode) -> String {
+        let notes = self.merge_gap_notes().map(|note| format!("  {note}\n"));
+        let unreached = self.tally.unreached_checks(&self.scenario);
         let unreached = unreached.iter().map(|name| format!("  {name} was never reached\n"));
         let harmless = self
             .tally
             .faults_had_no_effect(&self.scenario)
             .then(|| "  no fault had an effect\n".to_string());
         let ended = (self.exit_code() == exit::INTERRUPTED).then(|| "  interrupted\n".to_string());
-        let kept = saved_plans::render(&self.replayed_plans, Paint::Off);
+        let kept = saved_plans::render_replayed_plans(&self.replayed_plans, ColourMode::Off);
         let kept =
             kept.lines().filter(|line| line.contains("fails")).map(|line| format!("{line}\n"));
         notes
             .chain(unreached)
             .chain(harmless)
-            .chain(self.tally.mistake.iter().map(|text| labelled("mistake in the test", text)))
+            .chain(
+                self.tally
+                    .first_test_mistake
+                    .iter()
+                    .map(|text| format_labelled("mistake in the test", text)),
+            )
             .chain(ended)
             .chain(kept)
-            .chain([self.verdict(paint)])
+            .chain([self.render_verdict(paint)])
             .collect()
     }
 
-    fn failures(&self, paint: Paint) -> String {
-        let failures = &self.tally.failures;
-        let rows =
-            failures.iter().map(|f| row([&f.class, &f.check, &self.rerun_command(f)])).collect();
-        let lines = if failures.is_empty() { String::new() } else { table(rows, 0, None) };
+    fn render_failed_seeds(&self, paint: ColourMode) -> String {
+        let failures = &self.tally.listed_failures;
+        let rows = failures
+            .iter()
+            .map(|f| table_row([&f.class, &f.check, &self.rerun_command(f)]))
+            .collect();
+        let lines = if failures.is_empty() { String::new() } else { render_table(rows, 0, None) };
         let head = paint.bad("FAIL");
         let mut text = String::new();
         for (line, failed) in lines.lines().zip(failures) {
             text.push_str(&format!("  {head}  {line}\n"));
-            if let Some(why) = &failed.text {
+            if let Some(why) = &failed.reason {
                 text.push_str(&format!("        {why}\n"));
             }
         }
-        let known = self.tally.kinds.iter().filter(|(kind, _)| self.tally.known.contains(kind));
-        let mut more = self.tally.failed - failures.len() as u64;
+        let known = self
+            .tally
+            .failures_by_kind
+            .iter()
+            .filter(|(kind, _)| self.tally.known_failure_kinds.contains(kind));
+        let mut more = self.tally.failed_count - failures.len() as u64;
         let mut seen = String::new();
-        for (kind, KindFailures { seeds, first, .. }) in known {
+        for (kind, FailuresOfKind { seeds, first_example, .. }) in known {
             let count = seeds.len() as u64;
-            let command = self.rerun_command(&first.failed);
-            more -= if self.tally.new_only { count } else { 0 };
+            let command = self.rerun_command(&first_example.failed_seed);
+            more -= if self.tally.fail_on_new_only { count } else { 0 };
             let head = paint.warn("seen before");
-            let count = counted(count, "seeds");
+            let count = format_count(count, "seeds");
             seen.push_str(&format!(
                 "  {head}, {count}  {}  {}  {command}\n",
                 kind.class, kind.check
             ));
         }
         if more > 0 {
-            text.push_str(&format!("  and {} more; see the results file\n", grouped(more)));
+            text.push_str(&format!(
+                "  and {} more; see the results file\n",
+                format_thousands(more)
+            ));
         }
-        for KindFailures { seeds, first, .. } in self.tally.kinds.values() {
-            if first.failed.has_timeline() {
-                let label =
-                    format!("{}, first is seed {}", counted(seeds.len() as u64, "seeds"), seeds[0]);
-                text.push_str(&labelled(&label, &first.text));
+        for FailuresOfKind { seeds, first_example, .. } in self.tally.failures_by_kind.values() {
+            if first_example.failed_seed.has_timeline() {
+                let label = format!(
+                    "{}, first is seed {}",
+                    format_count(seeds.len() as u64, "seeds"),
+                    seeds[0]
+                );
+                text.push_str(&format_labelled(&label, &first_example.reason));
             }
         }
-        text.extend(self.tally.mistake.iter().map(|text| labelled("mistake in the test", text)));
+        text.extend(
+            self.tally
+                .first_test_mistake
+                .iter()
+                .map(|text| format_labelled("mistake in the test", text)),
+        );
         text + &seen
     }
 
-    fn sometimes(&self, paint: Paint) -> String {
-        let unreached = self.tally.unreached(&self.scenario);
-        let to_row = |(name, r): (&String, &ReachCounts)| {
-            let count = match r.count {
+    fn render_sometimes_checks(&self, paint: ColourMode) -> String {
+        let unreached = self.tally.unreached_checks(&self.scenario);
+        let to_row = |(name, r): (&String, &SometimesCounts)| {
+            let count = match r.times_reached {
                 0 if unreached.contains(&name.as_str()) => paint.bad("never: this fails the sweep"),
                 0 => "never".to_string(),
-                n => format!("{}, in {}", counted(n, "times"), counted(r.seeds, "seeds")),
+                n => format!(
+                    "{}, in {}",
+                    format_count(n, "times"),
+                    format_count(r.seed_count, "seeds")
+                ),
             };
-            row([name, &count])
+            table_row([name, &count])
         };
-        let rows: Vec<Vec<String>> = self.tally.sometimes.iter().map(to_row).collect();
-        section(const { head("sometimes") }, None, rows)
+        let rows: Vec<Vec<String>> = self.tally.sometimes_counts.iter().map(to_row).collect();
+        render_table_section(const { checked_heading("sometimes") }, None, rows)
     }
 
-    fn faults(&self, paint: Paint) -> String {
+    fn render_fault_counts(&self, paint: ColourMode) -> String {
         let to_row = |(kind, counts): (&String, &FaultCounts)| {
-            let [drawn, fired, effects] = counts.map(grouped);
-            row([kind, &drawn, &fired, &effects])
+            let [drawn, fired, effects] = counts.map(format_thousands);
+            table_row([kind, &drawn, &fired, &effects])
         };
-        let rows: Vec<Vec<String>> = self.tally.faults.iter().map(to_row).collect();
-        let idle =
-            self.tally.faults.iter().filter(|(_, [drawn, _, effects])| *drawn > 0 && *effects == 0);
+        let rows: Vec<Vec<String>> = self.tally.fault_counts.iter().map(to_row).collect();
+        let idle = self
+            .tally
+            .fault_counts
+            .iter()
+            .filter(|(_, [drawn, _, effects])| *drawn > 0 && *effects == 0);
         let idle = idle.map(|(kind, [drawn, fired, _])| {
-            let times =
-                |n: u64| if n == 1 { "once".into() } else { format!("{} times", grouped(n)) };
+            let times = |n: u64| {
+                if n == 1 { "once".into() } else { format!("{} times", format_thousands(n)) }
+            };
             let what = match fired {
                 0 => format!("{kind} was planned {} and never fired", times(*drawn)),
                 _ => format!("{kind} fired {} and never had an effect", times(*fired)),
             };
-            let reasons = self.tally.idle_faults.get(kind).into_iter().flatten();
+            let reasons = self.tally.no_effect_faults.get(kind).into_iter().flatten();
             let why = format_reasons(reasons.map(|(why, count)| (why.as_str(), *count)));
             let text = if why.is_empty() { what } else { format!("{what}: {why}") };
             format!("  {}\n", paint.warn(&text))
@@ -252,72 +300,74 @@ impl Summary<'_> {
             }
             false => String::new(),
         };
-        section(
-            const { head("faults") },
-            Some(row(const { heads(["", "planned", "fired", "effects"]) })),
+        render_table_section(
+            const { checked_heading("faults") },
+            Some(table_row(const { checked_headings(["", "planned", "fired", "effects"]) })),
             rows,
         ) + &idle
             + &harmless
     }
 
-    fn metrics(&self) -> String {
+    fn render_metrics(&self) -> String {
         let to_row = |name: &str| {
-            let MetricSummary { p50, max, unit, seeds, seeds_nonzero, .. } =
-                self.tally.metric(name)?;
-            let seen = seeds_nonzero.map_or(String::new(), |n| {
-                format!("{} of {}", grouped(n as u64), grouped(seeds as u64))
+            let MetricSummary { p50, max, unit, seed_count, nonzero_seed_count, .. } =
+                self.tally.metric_summary(name)?;
+            let seen = nonzero_seed_count.map_or(String::new(), |n| {
+                format!("{} of {}", format_thousands(n as u64), format_thousands(seed_count as u64))
             });
-            Some(row([name, &quantity(p50, unit), &quantity(max, unit), &seen]))
+            Some(table_row([name, &format_quantity(p50, unit), &format_quantity(max, unit), &seen]))
         };
         let rows: Vec<Vec<String>> =
             listed_metrics(&self.scenario).into_iter().filter_map(to_row).collect();
-        section(
-            const { head("metrics") },
-            Some(row(const { heads(["", "p50", "max", "nonzero seeds"]) })),
+        render_table_section(
+            const { checked_heading("metrics") },
+            Some(table_row(const { checked_headings(["", "p50", "max", "nonzero seeds"]) })),
             rows,
         )
     }
 
-    fn verdict(&self, paint: Paint) -> String {
+    fn render_verdict(&self, paint: ColourMode) -> String {
         let t = &self.tally;
         let mut text = String::new();
-        if t.cut_short {
-            let done = grouped(t.seeds);
+        if t.ran_out_of_time {
+            let done = format_thousands(t.seed_count);
             let limit = self.scenario.ci.seconds;
-            let all = grouped(self.seeds.count());
+            let all = format_thousands(self.requested_seeds.count());
             let line = format!(
                 "out of time: the limit ci.seconds = {limit} was reached after {done} of \
                  {all} seeds"
             );
             let rest = match t.too_few_seeds(&self.scenario) {
-                true => format!(", but ci.seeds requires {}", grouped(self.scenario.ci.seeds)),
+                true => {
+                    format!(", but ci.seeds requires {}", format_thousands(self.scenario.ci.seeds))
+                }
                 false => String::new(),
             };
             text.push_str(&format!("  {}\n", paint.bad(&format!("{line}{rest}"))));
         }
         if let Some(shows) = &self.scenario.shows {
             let wanted = host::unit::show_ratio(shows.share);
-            let shown = grouped(t.shown);
-            let seeds = grouped(t.seeds);
+            let shown = format_thousands(t.symptoms_shown_count);
+            let seeds = format_thousands(t.seed_count);
             text.push_str(&format!(
                 "  shown by {shown} of {seeds} seeds; required: {wanted}{}\n",
-                self.seeds_not_shown()
+                self.render_symptomless_seeds()
             ));
         }
-        if t.branches.0 > 0 {
-            let all = counted(t.branches.0, "branches");
-            let seeds = counted(t.branches.1, "seeds");
+        if t.branch_and_seed_counts.0 > 0 {
+            let all = format_count(t.branch_and_seed_counts.0, "branches");
+            let seeds = format_count(t.branch_and_seed_counts.1, "seeds");
             text.push_str(&format!(
                 "  {all} from {seeds}; the counts of faults and `sometimes` include branches\n"
             ));
         }
-        text.push_str(&self.inconclusive(paint));
-        text.push_str(&self.checked());
-        let failed = grouped(t.failed);
-        let seeds = grouped(t.seeds);
+        text.push_str(&self.render_inconclusive_seeds(paint));
+        text.push_str(&self.render_passed_counts());
+        let failed = format_thousands(t.failed_count);
+        let seeds = format_thousands(t.seed_count);
         match t.failure_rate_bound() {
             Some(bound) => {
-                let rate = format!("failure rate below {}", host::human::percent(bound));
+                let rate = format!("failure rate below {}", host::human::format_percent(bound));
                 text.push_str(&format!("  0 of {seeds} failed: {rate} (95% confidence)\n"));
             }
             None => text.push_str(&format!("  {failed} of {seeds} failed\n")),
@@ -325,58 +375,70 @@ impl Summary<'_> {
         text
     }
 
-    /// Renders the `unknown` and `vacuous` seeds: their number, the tolerated limit, and the reason
+    /// Renders the `unknown_verdicts` and `vacuous` seeds: their number, the tolerated limit, and the reason
     /// for the first of each.
-    fn inconclusive(&self, paint: Paint) -> String {
+    fn render_inconclusive_seeds(&self, paint: ColourMode) -> String {
         let t = &self.tally;
-        let describe = |verdict: Verdict, seeds: &Inconclusive, limit, are_too_many: bool| {
-            let Some(first) = seeds.first.first() else { return String::new() };
-            let percentage = seeds.seeds as f64 * 100.0 / t.seeds as f64;
-            let named: Vec<String> = seeds.first.iter().map(u64::to_string).collect();
-            let more = if seeds.seeds as usize > named.len() { ", ..." } else { "" };
+        let describe = |verdict: Verdict, seeds: &InconclusiveSeeds, limit, are_too_many: bool| {
+            let Some(first) = seeds.first_seeds.first() else { return String::new() };
+            let percentage = seeds.count as f64 * 100.0 / t.seed_count as f64;
+            let named: Vec<String> = seeds.first_seeds.iter().map(u64::to_string).collect();
+            let more = if seeds.count as usize > named.len() { ", ..." } else { "" };
             let text = format!(
                 "{}: {} of {} seeds ({percentage:.1}%, limit {}): {}{more}",
                 verdict.word(),
-                grouped(seeds.seeds),
-                grouped(t.seeds),
+                format_thousands(seeds.count),
+                format_thousands(t.seed_count),
                 host::unit::show_ratio(limit),
                 named.join(", ")
             );
-            let reason = seeds.reason.iter().map(|why| labelled(&format!("seed {first}"), why));
+            let reason =
+                seeds.first_reason.iter().map(|why| format_labelled(&format!("seed {first}"), why));
             let text = if are_too_many { paint.bad(&text) } else { text };
             format!("  {text}\n{}", reason.collect::<String>())
         };
-        describe(Verdict::Unknown, &t.unknown, t.tolerance.unknown_max, t.too_many_unknown())
-            + &describe(
-                Verdict::Vacuous,
-                &t.low_activity,
-                t.tolerance.vacuous_max,
-                t.too_many_vacuous(),
-            )
-            + if t.low_activity.seeds > 0 && t.passed() + t.failed == 0 {
-                "  no seed tested anything\n"
-            } else {
-                ""
-            }
+        describe(
+            Verdict::Unknown,
+            &t.unknown_verdicts,
+            t.tolerance.unknown_max,
+            t.too_many_unknown(),
+        ) + &describe(
+            Verdict::Vacuous,
+            &t.low_activity,
+            t.tolerance.vacuous_max,
+            t.too_many_vacuous(),
+        ) + if t.low_activity.count > 0 && t.passed_count() + t.failed_count == 0 {
+            "  no seed tested anything\n"
+        } else {
+            ""
+        }
     }
 
     /// Renders how many seeds passed, and how much they checked.
-    fn checked(&self) -> String {
+    fn render_passed_counts(&self) -> String {
         let t = &self.tally;
-        if t.passed() == 0 {
+        if t.passed_count() == 0 {
             return String::new();
         }
-        let counts: Vec<String> =
-            t.checked.iter().map(|checked| counted(checked.count, &checked.what)).collect();
+        let counts: Vec<String> = t
+            .checked_totals
+            .iter()
+            .map(|checked| format_count(checked.count, &checked.what))
+            .collect();
         let colon = if counts.is_empty() { "" } else { ": " };
-        let text = format!("{}{colon}{}", counted(t.passed(), "seeds passed"), counts.join(", "));
+        let text = format!(
+            "{}{colon}{}",
+            format_count(t.passed_count(), "seeds passed"),
+            counts.join(", ")
+        );
         format!("  {text}\n")
     }
 
     /// Lists the first seeds that did not show the scenario's symptoms.
-    fn seeds_not_shown(&self) -> String {
-        let seeds: Vec<String> = self.tally.not_shown.iter().map(u64::to_string).collect();
-        let more = (self.tally.seeds - self.tally.shown) as usize - seeds.len();
+    fn render_symptomless_seeds(&self) -> String {
+        let seeds: Vec<String> =
+            self.tally.seeds_without_symptoms.iter().map(u64::to_string).collect();
+        let more = (self.tally.seed_count - self.tally.symptoms_shown_count) as usize - seeds.len();
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
         match seeds.is_empty() {
             true => String::new(),
@@ -385,7 +447,11 @@ impl Summary<'_> {
     }
 }
 
-fn section(heading: &str, columns: Option<Vec<String>>, rows: Vec<Vec<String>>) -> String {
+fn render_table_section(
+    heading: &str,
+    columns: Option<Vec<String>>,
+    rows: Vec<Vec<String>>,
+) -> String {
     if rows.is_empty() {
         return String::new();
     }
@@ -394,7 +460,7 @@ fn section(heading: &str, columns: Option<Vec<String>>, rows: Vec<Vec<String>>) 
     let mut all: Vec<Vec<String>> = columns.chain(rows).collect();
     if right.is_some() {
         all[0][0] = heading.to_string();
-        return table(all, 2, right);
+        return render_table(all, 2, right);
     }
-    format!("  {heading}\n{}", table(all, 4, None))
+    format!("  {heading}\n{}", render_table(all, 4, None))
 }

@@ -8,23 +8,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kernel::Time;
 use kernel::branch::Branch;
-use kernel::sweep::coverage::Pair;
+use kernel::sweep::coverage::StateFaultPair;
 
 /// Tracks the coverage of one range of seeds, and picks the next branch to run.
 #[derive(Default)]
-pub(super) struct Guide {
-    reached: BTreeSet<Pair>,
+pub(super) struct CoverageGuide {
+    covered_pairs: BTreeSet<StateFaultPair>,
     /// The seed to branch from next, and the branch.
-    pub next: Option<(u64, Branch)>,
+    pub next_branch: Option<(u64, Branch)>,
 }
 
-impl Guide {
+impl CoverageGuide {
     /// Records the (node state, fault) pairs that a run covered. `seed` is `None` if the run was a
     /// branch.
-    pub fn record(&mut self, seed: Option<u64>, pairs: BTreeMap<Pair, Time>) {
-        let new =
-            pairs.into_iter().filter_map(|(pair, at)| self.reached.insert(pair).then_some(at));
-        self.next = seed.zip(new.max().map(|at| Branch { at: at + 1, number: 1 }));
+    pub fn record_coverage(&mut self, seed: Option<u64>, pairs: BTreeMap<StateFaultPair, Time>) {
+        let new = pairs
+            .into_iter()
+            .filter_map(|(pair, at)| self.covered_pairs.insert(pair).then_some(at));
+        self.next_branch = seed.zip(new.max().map(|at| Branch { at: at + 1, number: 1 }));
     }
 }
 
@@ -37,12 +38,12 @@ mod tests {
         let pairs = |all: &[(&str, Time)]| {
             all.iter().map(|(state, at)| ((state.to_string(), "crash".to_string()), *at)).collect()
         };
-        let mut guide = Guide::default();
-        guide.record(None, pairs(&[("leader", 5)]));
-        assert_eq!(guide.next, None);
-        guide.record(Some(7), pairs(&[("down", 3), ("follower", 8), ("leader", 9)]));
-        assert_eq!(guide.next, Some((7, Branch { at: 9, number: 1 })));
-        guide.record(Some(8), pairs(&[("down", 3)]));
-        assert_eq!(guide.next, None);
+        let mut guide = CoverageGuide::default();
+        guide.record_coverage(None, pairs(&[("leader", 5)]));
+        assert_eq!(guide.next_branch, None);
+        guide.record_coverage(Some(7), pairs(&[("down", 3), ("follower", 8), ("leader", 9)]));
+        assert_eq!(guide.next_branch, Some((7, Branch { at: 9, number: 1 })));
+        guide.record_coverage(Some(8), pairs(&[("down", 3)]));
+        assert_eq!(guide.next_branch, None);
     }
 }

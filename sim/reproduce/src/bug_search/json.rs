@@ -3,14 +3,14 @@
 
 use serde::Serialize;
 
-use super::range::RANGES;
-use super::result::{BugResult, SearchResult};
-use super::target::Skipped;
+use super::range::SEED_RANGE_COUNT;
+use super::result::{BugCatchStats, BugSearchResult};
+use super::target::SkippedBugs;
 
 #[derive(Serialize)]
 struct SearchJson<'a> {
     plants: Vec<BugJson<'a>>,
-    left_out: &'a [Skipped],
+    left_out: &'a [SkippedBugs],
     ranges: u64,
     seeds: [u64; 2],
     seconds: f64,
@@ -33,28 +33,28 @@ struct BugJson<'a> {
 }
 
 /// Renders the output of `plants --format json`.
-pub fn json(result: &SearchResult) -> String {
-    kernel::json::line(&SearchJson {
-        plants: result.bugs.iter().map(bug).collect(),
-        left_out: &result.skipped,
-        ranges: RANGES,
+pub fn render_json(result: &BugSearchResult) -> String {
+    kernel::json::to_json_line(&SearchJson {
+        plants: result.bugs.iter().map(bug_json).collect(),
+        left_out: &result.skipped_bugs,
+        ranges: SEED_RANGE_COUNT,
         seeds: [result.seeds.start, result.seeds.end],
         seconds: result.elapsed.as_secs_f64(),
-        cut_short: result.cut_short,
+        cut_short: result.stopped_early,
     })
 }
 
-fn bug(result: &BugResult) -> BugJson<'_> {
+fn bug_json(result: &BugCatchStats) -> BugJson<'_> {
     BugJson {
         plant: result.name,
-        caught: result.caught as f64 / result.ranges as f64,
-        check: result.check.as_deref(),
-        seeds_p50: result.seeds_p50.known(),
-        seeds_p95: result.seeds_p95.known(),
-        cpu_s_p50: result.cpu_s_p50.known(),
-        rate: result.rate,
-        rate_ci: result.rate_interval,
-        shrunk_faults: result.shrunk.map(|size| size.faults),
-        shrunk_ops: result.shrunk.map(|size| size.operations),
+        caught: result.ranges_with_catch as f64 / result.finished_ranges as f64,
+        check: result.top_catching_check.as_deref(),
+        seeds_p50: result.seeds_p50.uncensored(),
+        seeds_p95: result.seeds_p95.uncensored(),
+        cpu_s_p50: result.cpu_s_p50.uncensored(),
+        rate: result.catch_rate,
+        rate_ci: result.catch_rate_interval,
+        shrunk_faults: result.shrunk_size.map(|size| size.fault_count),
+        shrunk_ops: result.shrunk_size.map(|size| size.operation_count),
     }
 }

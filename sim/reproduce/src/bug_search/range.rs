@@ -9,37 +9,37 @@ use std::time::{Duration, Instant};
 use kernel::error::Error;
 
 /// The number of ranges into which the seeds are split.
-pub(super) const RANGES: u64 = 20;
+pub(super) const SEED_RANGE_COUNT: u64 = 20;
 
 /// A seed that caught the bug, and the check that failed.
 #[derive(Clone, Debug)]
-pub(super) struct Catch {
-    pub check: String,
+pub(super) struct BugCatch {
+    pub failed_check: String,
     pub seed: u64,
     /// The index of the scenario in the default sweep.
-    pub scenario: usize,
+    pub scenario_index: usize,
 }
 
 /// The result of searching one range.
 #[derive(Clone, Debug)]
-pub(super) struct RangeResult {
+pub(super) struct SeedRangeResult {
     /// The index of the range.
-    pub range: u64,
+    pub range_index: u64,
     /// How many seeds were run, including the one that failed.
-    pub seeds: u64,
-    pub caught: Option<Catch>,
+    pub seeds_run: u64,
+    pub caught: Option<BugCatch>,
     /// Elapsed wall time.
-    pub wall: Duration,
+    pub wall_time: Duration,
 }
 
 /// Runs seeds until one catches the bug or returns an error. Returns `None` if `stop` ended the
 /// search.
 pub(super) fn search_range(
-    range: u64,
+    range_index: u64,
     seeds: Range<u64>,
     stop: &dyn Fn() -> bool,
-    run_seed: &mut dyn FnMut(u64) -> Result<Option<Catch>, Error>,
-) -> Result<Option<RangeResult>, Error> {
+    run_seed: &mut dyn FnMut(u64) -> Result<Option<BugCatch>, Error>,
+) -> Result<Option<SeedRangeResult>, Error> {
     let started = Instant::now();
     let mut seeds_run = 0;
     let mut caught = None;
@@ -53,54 +53,54 @@ pub(super) fn search_range(
             break;
         }
     }
-    Ok(Some(RangeResult { range, seeds: seeds_run, caught, wall: started.elapsed() }))
+    Ok(Some(SeedRangeResult { range_index, seeds_run, caught, wall_time: started.elapsed() }))
 }
 
 /// The number of seeds or the CPU time until a bug was caught, or a lower bound if it was not.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum WaitingTime<T> {
+pub(super) enum TimeToCatch<T> {
     /// The bug was caught after this long.
     Caught(T),
     /// The bug was still not caught after this long: a lower bound.
     Censored(T),
 }
 
-impl<T: Copy> WaitingTime<T> {
+impl<T: Copy> TimeToCatch<T> {
     /// Returns `spent` as a waiting time, censored if the range did not catch the bug.
-    pub fn new(result: &RangeResult, spent: T) -> WaitingTime<T> {
+    pub fn new(result: &SeedRangeResult, spent: T) -> TimeToCatch<T> {
         if result.caught.is_some() {
-            WaitingTime::Caught(spent)
+            TimeToCatch::Caught(spent)
         } else {
-            WaitingTime::Censored(spent)
+            TimeToCatch::Censored(spent)
         }
     }
 
     /// The value, unless it is censored.
-    pub fn known(self) -> Option<T> {
+    pub fn uncensored(self) -> Option<T> {
         match self {
-            WaitingTime::Caught(value) => Some(value),
-            WaitingTime::Censored(_) => None,
+            TimeToCatch::Caught(value) => Some(value),
+            TimeToCatch::Censored(_) => None,
         }
     }
 
     /// Formats the value; a censored one as `> VALUE`.
-    pub fn show(self, text: impl Fn(T) -> String) -> String {
+    pub fn format_with(self, text: impl Fn(T) -> String) -> String {
         match self {
-            WaitingTime::Caught(value) => text(value),
-            WaitingTime::Censored(value) => format!("> {}", text(value)),
+            TimeToCatch::Caught(value) => text(value),
+            TimeToCatch::Censored(value) => format!("> {}", text(value)),
         }
     }
 
     /// Sorts by value, with censored times after all others.
     pub fn sorted(
-        mut all: Vec<WaitingTime<T>>,
+        mut all: Vec<TimeToCatch<T>>,
         by: impl Fn(&T, &T) -> std::cmp::Ordering,
-    ) -> Vec<WaitingTime<T>> {
+    ) -> Vec<TimeToCatch<T>> {
         all.sort_by(|a, b| match (a, b) {
-            (WaitingTime::Caught(a), WaitingTime::Caught(b))
-            | (WaitingTime::Censored(a), WaitingTime::Censored(b)) => by(a, b),
-            (WaitingTime::Caught(_), WaitingTime::Censored(_)) => std::cmp::Ordering::Less,
-            (WaitingTime::Censored(_), WaitingTime::Caught(_)) => std::cmp::Ordering::Greater,
+            (TimeToCatch::Caught(a), TimeToCatch::Caught(b))
+            | (TimeToCatch::Censored(a), TimeToCatch::Censored(b)) => by(a, b),
+            (TimeToCatch::Caught(_), TimeToCatch::Censored(_)) => std::cmp::Ordering::Less,
+            (TimeToCatch::Censored(_), TimeToCatch::Caught(_)) => std::cmp::Ordering::Greater,
         });
         all
     }
@@ -110,7 +110,7 @@ impl<T: Copy> WaitingTime<T> {
 mod tests {
     use kernel::claims::accept::quantile;
     use kernel::outcome::exit;
-    use report::text::grouped;
+    use report::text::format_thousands;
 
     use super::*;
 
@@ -123,39 +123,43 @@ mod tests {
         assert_eq!(quantile::<u64>(&[], 50), None);
     }
 
-    fn catch(seed: u64) -> Catch {
-        Catch { check: "read_fresh".to_string(), seed, scenario: 0 }
+    fn catch_at_seed(seed: u64) -> BugCatch {
+        BugCatch { failed_check: "read_fresh".to_string(), seed, scenario_index: 0 }
     }
 
-    fn results(lengths: &[(u64, bool)]) -> Vec<RangeResult> {
-        let to_result = |(range, (seeds, caught)): (usize, &(u64, bool))| RangeResult {
-            range: range as u64,
-            seeds: *seeds,
-            caught: caught.then(|| catch(0)),
-            wall: Duration::from_millis(*seeds),
+    fn make_range_results(lengths: &[(u64, bool)]) -> Vec<SeedRangeResult> {
+        let to_result = |(range, (seeds, caught)): (usize, &(u64, bool))| SeedRangeResult {
+            range_index: range as u64,
+            seeds_run: *seeds,
+            caught: caught.then(|| catch_at_seed(0)),
+            wall_time: Duration::from_millis(*seeds),
         };
         lengths.iter().enumerate().map(to_result).collect()
     }
 
-    fn quantiles(lengths: &[(u64, bool)]) -> [Option<u64>; 2] {
-        let all = results(lengths).iter().map(|h| WaitingTime::new(h, h.seeds)).collect();
-        let all = WaitingTime::sorted(all, u64::cmp);
-        [50, 95].map(|percent| quantile(&all, percent).and_then(|wait| wait.known()))
+    fn seeds_to_catch_quantiles(lengths: &[(u64, bool)]) -> [Option<u64>; 2] {
+        let all =
+            make_range_results(lengths).iter().map(|h| TimeToCatch::new(h, h.seeds_run)).collect();
+        let all = TimeToCatch::sorted(all, u64::cmp);
+        [50, 95].map(|percent| quantile(&all, percent).and_then(|wait| wait.uncensored()))
     }
 
     #[test]
     fn censored_ranges_sort_above_all_catches() {
-        assert_eq!(quantiles(&[(2, false); 20]), [None, None]);
+        assert_eq!(seeds_to_catch_quantiles(&[(2, false); 20]), [None, None]);
         // A catch in a range's last seed sorts before a censored range of the same length.
         let mut all = vec![(500, true); 19];
         all.push((500, false));
-        assert_eq!(quantiles(&all), [Some(500), Some(500)]);
+        assert_eq!(seeds_to_catch_quantiles(&all), [Some(500), Some(500)]);
         all[3].1 = false;
-        assert_eq!(quantiles(&all), [Some(500), None]);
+        assert_eq!(seeds_to_catch_quantiles(&all), [Some(500), None]);
         // A short range without a catch must not count as a quick catch.
-        assert_eq!(quantiles(&[(2, false), (2, false), (7, true)]), [None, None]);
-        let above = WaitingTime::Censored(500).show(grouped);
-        assert_eq!((above.as_str(), WaitingTime::Caught(7).show(grouped).as_str()), ("> 500", "7"));
+        assert_eq!(seeds_to_catch_quantiles(&[(2, false), (2, false), (7, true)]), [None, None]);
+        let above = TimeToCatch::Censored(500).format_with(format_thousands);
+        assert_eq!(
+            (above.as_str(), TimeToCatch::Caught(7).format_with(format_thousands).as_str()),
+            ("> 500", "7")
+        );
     }
 
     #[test]
@@ -163,16 +167,22 @@ mod tests {
         let never_stop = || false;
         let search = |bad: u64| {
             search_range(0, 0..9, &never_stop, &mut |seed| match seed {
-                n if n == bad => Err(Error::run_failed("seed", kernel::run::PANICKED.to_string())),
-                5 => Ok(Some(catch(seed))),
+                n if n == bad => {
+                    Err(Error::run_failed("seed", kernel::run::PANIC_ERROR_PREFIX.to_string()))
+                }
+                5 => Ok(Some(catch_at_seed(seed))),
                 _ => Ok(None),
             })
         };
         let failure = search(3).unwrap_err();
-        assert_eq!(failure.code, exit::IO);
-        assert!(failure.text.contains("seed: the simulator itself panicked"), "{}", failure.text);
+        assert_eq!(failure.exit_code, exit::IO);
+        assert!(
+            failure.message.contains("seed: the simulator itself panicked"),
+            "{}",
+            failure.message
+        );
         let result = search(8).unwrap().unwrap();
-        assert_eq!((result.seeds, result.caught.map(|c| c.seed)), (6, Some(5)));
+        assert_eq!((result.seeds_run, result.caught.map(|c| c.seed)), (6, Some(5)));
         assert!(search_range(0, 0..9, &|| true, &mut |_| Ok(None)).unwrap().is_none());
     }
 }

@@ -7,93 +7,93 @@ use std::time::Duration;
 use kernel::claims::accept::quantile;
 use kernel::outcome::exit;
 
-use super::range::{RangeResult, WaitingTime};
-use super::target::Skipped;
+use super::range::{SeedRangeResult, TimeToCatch};
+use super::target::SkippedBugs;
 
 /// The result of a search, complete or not.
-pub struct SearchResult {
+pub struct BugSearchResult {
     /// The bugs for which at least one range was finished.
-    pub(super) bugs: Vec<BugResult>,
+    pub(super) bugs: Vec<BugCatchStats>,
     /// The number of bugs that were selected for the search.
-    pub(super) targets: usize,
-    pub(super) skipped: Vec<Skipped>,
+    pub(super) selected_bug_count: usize,
+    pub(super) skipped_bugs: Vec<SkippedBugs>,
     pub(super) seeds: Range<u64>,
     pub(super) elapsed: Duration,
     /// Whether the search stopped before all ranges were finished.
-    pub(super) cut_short: bool,
+    pub(super) stopped_early: bool,
 }
 
-impl SearchResult {
+impl BugSearchResult {
     /// Returns 0 if every bug was caught, or else [`exit::NOT_SHOWN`].
     pub fn exit_code(&self) -> i32 {
-        if self.caught() == self.targets { exit::OK } else { exit::NOT_SHOWN }
+        if self.caught_bug_count() == self.selected_bug_count { exit::OK } else { exit::NOT_SHOWN }
     }
 
     /// How many bugs were caught at least once.
-    pub(super) fn caught(&self) -> usize {
-        self.bugs.iter().filter(|bug| bug.caught > 0).count()
+    pub(super) fn caught_bug_count(&self) -> usize {
+        self.bugs.iter().filter(|bug| bug.ranges_with_catch > 0).count()
     }
 }
 
 /// The size of a failing case after shrinking.
 #[derive(Clone, Copy)]
-pub(super) struct ShrunkSize {
-    pub faults: usize,
-    pub operations: usize,
+pub(super) struct ShrunkCaseSize {
+    pub fault_count: usize,
+    pub operation_count: usize,
 }
 
 /// The statistics of one bug over its finished ranges.
-pub(super) struct BugResult {
+pub(super) struct BugCatchStats {
     pub name: &'static str,
-    pub ranges: usize,
+    pub finished_ranges: usize,
     /// The number of ranges in which the bug was caught.
-    pub caught: usize,
+    pub ranges_with_catch: usize,
     /// The check that caught the bug most often.
-    pub check: Option<String>,
-    pub seeds_p50: WaitingTime<u64>,
-    pub seeds_p95: WaitingTime<u64>,
-    pub cpu_s_p50: WaitingTime<f64>,
+    pub top_catching_check: Option<String>,
+    pub seeds_p50: TimeToCatch<u64>,
+    pub seeds_p95: TimeToCatch<u64>,
+    pub cpu_s_p50: TimeToCatch<f64>,
     /// Catches per seed. It is biased slightly upwards, because a range stops at its first catch.
-    pub rate: f64,
-    /// The 95% Wilson interval of `rate`.
-    pub rate_interval: (f64, f64),
-    pub shrunk: Option<ShrunkSize>,
+    pub catch_rate: f64,
+    /// The 95% Wilson interval of `catch_rate`.
+    pub catch_rate_interval: (f64, f64),
+    pub shrunk_size: Option<ShrunkCaseSize>,
 }
 
-impl BugResult {
+impl BugCatchStats {
     /// Computes the statistics. `cpu_fraction` is CPU time divided by wall time. Returns `None` if
     /// `ranges` is empty.
     pub fn new(
         name: &'static str,
-        ranges: &[RangeResult],
+        ranges: &[SeedRangeResult],
         cpu_fraction: f64,
-        shrunk: Option<ShrunkSize>,
-    ) -> Option<BugResult> {
-        let seeds = ranges.iter().map(|r| WaitingTime::new(r, r.seeds)).collect();
+        shrunk_size: Option<ShrunkCaseSize>,
+    ) -> Option<BugCatchStats> {
+        let seeds = ranges.iter().map(|r| TimeToCatch::new(r, r.seeds_run)).collect();
         let cpu = ranges
             .iter()
-            .map(|r| WaitingTime::new(r, r.wall.as_secs_f64() * cpu_fraction))
+            .map(|r| TimeToCatch::new(r, r.wall_time.as_secs_f64() * cpu_fraction))
             .collect();
-        let seeds = WaitingTime::sorted(seeds, u64::cmp);
-        let cpu = WaitingTime::sorted(cpu, f64::total_cmp);
+        let seeds = TimeToCatch::sorted(seeds, u64::cmp);
+        let cpu = TimeToCatch::sorted(cpu, f64::total_cmp);
         let mut checks: BTreeMap<&str, usize> = BTreeMap::new();
         for catch in ranges.iter().filter_map(|r| r.caught.as_ref()) {
-            *checks.entry(&catch.check).or_default() += 1;
+            *checks.entry(&catch.failed_check).or_default() += 1;
         }
-        let caught: usize = checks.values().sum();
-        let seeds_run: u64 = ranges.iter().map(|r| r.seeds).sum();
+        let ranges_with_catch: usize = checks.values().sum();
+        let seeds_run: u64 = ranges.iter().map(|r| r.seeds_run).sum();
         let most_frequent = checks.iter().max_by_key(|(_, count)| **count);
-        Some(BugResult {
+        Some(BugCatchStats {
             name,
-            ranges: ranges.len(),
-            caught,
-            check: most_frequent.map(|(check, _)| (*check).to_string()),
+            finished_ranges: ranges.len(),
+            ranges_with_catch,
+            top_catching_check: most_frequent.map(|(check, _)| (*check).to_string()),
             seeds_p50: *quantile(&seeds, 50)?,
             seeds_p95: *quantile(&seeds, 95)?,
             cpu_s_p50: *quantile(&cpu, 50)?,
-            rate: caught as f64 / seeds_run.max(1) as f64,
-            rate_interval: kernel::cause::wilson(caught as u64, seeds_run),
-            shrunk,
+            catch_rate: ranges_with_catch as f64 / seeds_run.max(1) as f64,
+            catch_rate_interval: kernel::cause::wilson(ranges_with_catch as u64, seeds_run),
+            shrunk_size,
         })
     }
 }

@@ -6,200 +6,230 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kernel::error::Error;
-use kernel::parallel::{Stop, for_each, locked};
+use kernel::parallel::{ShouldStopFn, lock_ignoring_poison, parallel_for_each};
 use kernel::session::Session;
-use report::progress::Progress;
+use report::progress::ProgressLine;
 
-use super::range::{RANGES, RangeResult};
-use super::result::{BugResult, SearchResult, ShrunkSize};
-use super::target::{Skipped, Target, select};
+use super::range::{SEED_RANGE_COUNT, SeedRangeResult};
+use super::result::{BugCatchStats, BugSearchResult, ShrunkCaseSize};
+use super::target::{SkippedBugs, TargetBug, select_target_bugs};
 
 /// Clock ticks per second in /proc/self/stat.
-const TICKS_PER_SECOND: f64 = 100.0;
+const CLOCK_TICKS_PER_SECOND: f64 = 100.0;
 
 /// The configuration of a bug search.
 #[derive(Debug)]
-pub struct Config {
+pub struct BugSearchConfig {
     /// The names of the injected bugs. If empty, all except the harmless `neutral_*` ones are
     /// selected.
-    pub bugs: Vec<String>,
+    pub bug_names: Vec<String>,
     /// The seeds, which are split into 20 ranges.
     pub seeds: Range<u64>,
     /// The time limit of the whole search.
-    pub budget: Option<Duration>,
+    pub time_limit: Option<Duration>,
     /// The time limit for shrinking one failing seed per bug. Zero disables shrinking.
-    pub shrink_budget: Duration,
+    pub shrink_time_limit: Duration,
     /// Branch from seeds that reach new coverage.
-    pub guided: bool,
+    pub is_coverage_guided: bool,
     /// The number of threads.
     pub jobs: usize,
 }
 
 /// A validated bug search, ready to run.
-pub struct Search<'a> {
+pub struct BugSearch<'a> {
     session: &'a Session,
-    config: Config,
-    targets: Vec<Target>,
-    range_length: u64,
-    state: Arc<Mutex<State>>,
+    config: BugSearchConfig,
+    targets: Vec<TargetBug>,
+    seeds_per_range: u64,
+    partial_results: Arc<Mutex<PartialSearchResults>>,
 }
 
 /// The results so far.
-struct State {
-    /// The results for each bug, in the order of `Search::targets`.
-    bugs: Vec<BugState>,
-    skipped: Vec<Skipped>,
+struct PartialSearchResults {
+    /// The results for each bug, in the order of `BugSearch::targets`.
+    bugs: Vec<PartialBugResults>,
+    skipped_bugs: Vec<SkippedBugs>,
     seeds: Range<u64>,
     started: Instant,
     /// `None` once the result has been taken.
-    progress: Option<Progress>,
+    progress_line: Option<ProgressLine>,
 }
 
-struct BugState {
+struct PartialBugResults {
     name: &'static str,
-    ranges: Vec<RangeResult>,
-    shrunk: Option<ShrunkSize>,
+    range_results: Vec<SeedRangeResult>,
+    shrunk_size: Option<ShrunkCaseSize>,
 }
 
-impl<'a> Search<'a> {
+impl<'a> BugSearch<'a> {
     /// Checks the config and loads the scenarios. The time budget starts here.
-    pub fn new(session: &'a Session, config: Config) -> Result<Search<'a>, Error> {
+    pub fn new(session: &'a Session, config: BugSearchConfig) -> Result<BugSearch<'a>, Error> {
         let Range { start, end } = config.seeds;
-        let range_length = (end - start) / RANGES;
-        if range_length == 0 {
+        let seeds_per_range = (end - start) / SEED_RANGE_COUNT;
+        if seeds_per_range == 0 {
             let text = format!(
-                "cannot split seeds {start}..{end} into {RANGES} ranges; give a larger \
+                "cannot split seeds {start}..{end} into {SEED_RANGE_COUNT} ranges; give a larger \
                  --seeds range"
             );
             return Err(Error::usage(text));
         }
-        let (targets, skipped) = select(session, &config.bugs)?;
-        let empty =
-            |target: &Target| BugState { name: target.name, ranges: Vec::new(), shrunk: None };
-        let state = State {
+        let (targets, skipped_bugs) = select_target_bugs(session, &config.bug_names)?;
+        let empty = |target: &TargetBug| PartialBugResults {
+            name: target.name,
+            range_results: Vec::new(),
+            shrunk_size: None,
+        };
+        let state = PartialSearchResults {
             bugs: targets.iter().map(empty).collect(),
-            skipped,
+            skipped_bugs,
             seeds: start..end,
             started: Instant::now(),
-            progress: Some(Progress::of("plants", targets.len() as u64 * RANGES, "ranges")),
+            progress_line: Some(ProgressLine::for_slow_items(
+                "plants",
+                targets.len() as u64 * SEED_RANGE_COUNT,
+                "ranges",
+            )),
         };
-        Ok(Search { session, config, targets, range_length, state: Arc::new(Mutex::new(state)) })
+        Ok(BugSearch {
+            session,
+            config,
+            targets,
+            seeds_per_range,
+            partial_results: Arc::new(Mutex::new(state)),
+        })
     }
 
     /// Returns a handle with which any thread can take the result, even while seeds are still
     /// running.
-    pub fn handle(&self) -> SearchHandle {
-        SearchHandle(self.state.clone())
+    pub fn result_handle(&self) -> BugSearchHandle {
+        BugSearchHandle(self.partial_results.clone())
     }
 
     /// Searches until all ranges are finished, the budget is spent or `interrupted` returns true. Finished ranges are
     /// kept, even if an error ends the search.
-    pub fn run(&self, interrupted: Stop<'_>) -> Result<(), Error> {
-        let Search { session, config, targets, range_length, state } = self;
-        let deadline = config.budget.map(|budget| locked(state).started + budget);
+    pub fn run(&self, interrupted: ShouldStopFn<'_>) -> Result<(), Error> {
+        let BugSearch { session, config, targets, seeds_per_range, partial_results } = self;
+        let deadline =
+            config.time_limit.map(|budget| lock_ignoring_poison(partial_results).started + budget);
         let first_error = Mutex::new(None);
         let stop = || {
             let is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
-            interrupted() || locked(&first_error).is_some() || is_late
+            interrupted() || lock_ignoring_poison(&first_error).is_some() || is_late
         };
         let search = |index: usize| {
             let range = (index / targets.len()) as u64;
             let bug = index % targets.len();
-            let first = config.seeds.start + range * range_length;
-            match targets[bug].search(
+            let first = config.seeds.start + range * seeds_per_range;
+            match targets[bug].search_seeds(
                 session,
                 range,
-                first..first + range_length,
-                config.guided,
+                first..first + seeds_per_range,
+                config.is_coverage_guided,
                 &stop,
             ) {
-                Ok(Some(result)) => locked(state).add(bug, result),
+                Ok(Some(result)) => {
+                    lock_ignoring_poison(partial_results).add_range_result(bug, result)
+                }
                 Ok(None) => {}
                 Err(error) => {
-                    locked(&first_error).get_or_insert(error);
+                    lock_ignoring_poison(&first_error).get_or_insert(error);
                 }
             }
         };
-        for_each(targets.len() * RANGES as usize, config.jobs, &stop, search, |_, ()| ());
+        parallel_for_each(
+            targets.len() * SEED_RANGE_COUNT as usize,
+            config.jobs,
+            &stop,
+            search,
+            |_, ()| (),
+        );
         // Guided searches are not shrunk: if a branch caught the bug, its seed alone does not fail.
-        if !config.shrink_budget.is_zero() && !config.guided {
+        if !config.shrink_time_limit.is_zero() && !config.is_coverage_guided {
             self.shrink_first_catches(interrupted, &stop);
         }
-        locked(&first_error).take().map_or(Ok(()), Err)
+        lock_ignoring_poison(&first_error).take().map_or(Ok(()), Err)
     }
 
-    fn shrink_first_catches(&self, interrupted: Stop<'_>, stop: Stop<'_>) {
+    fn shrink_first_catches(&self, interrupted: ShouldStopFn<'_>, stop: ShouldStopFn<'_>) {
         for (bug, target) in self.targets.iter().enumerate() {
             let first = {
-                let ranges = &locked(&self.state).bugs[bug].ranges;
-                let first = ranges.iter().filter(|r| r.caught.is_some()).min_by_key(|r| r.range);
+                let ranges = &lock_ignoring_poison(&self.partial_results).bugs[bug].range_results;
+                let first =
+                    ranges.iter().filter(|r| r.caught.is_some()).min_by_key(|r| r.range_index);
                 first.and_then(|r| r.caught.clone())
             };
             let Some(catch) = first else { continue };
             if stop() {
                 return;
             }
-            let size = kernel::shrink::size(
+            let size = kernel::shrink::shrink_and_measure(
                 self.session,
-                &target.swarms[catch.scenario],
-                &target.options(catch.seed),
-                self.config.shrink_budget,
+                &target.swarm_scenarios[catch.scenario_index],
+                &target.run_options(catch.seed),
+                self.config.shrink_time_limit,
                 self.config.jobs,
                 interrupted,
             );
-            locked(&self.state).bugs[bug].shrunk =
-                size.map(|(faults, operations)| ShrunkSize { faults, operations });
+            lock_ignoring_poison(&self.partial_results).bugs[bug].shrunk_size =
+                size.map(|(fault_count, operation_count)| ShrunkCaseSize {
+                    fault_count,
+                    operation_count,
+                });
         }
     }
 }
 
-impl State {
-    fn ranges(&self) -> impl Iterator<Item = &RangeResult> {
-        self.bugs.iter().flat_map(|bug| &bug.ranges)
+impl PartialSearchResults {
+    fn range_results(&self) -> impl Iterator<Item = &SeedRangeResult> {
+        self.bugs.iter().flat_map(|bug| &bug.range_results)
     }
 
-    fn add(&mut self, bug: usize, result: RangeResult) {
-        self.bugs[bug].ranges.push(result);
-        let finished = self.ranges().count() as u64;
-        let missed = self.ranges().filter(|r| r.caught.is_none()).count() as u64;
-        if let Some(progress) = &mut self.progress {
+    fn add_range_result(&mut self, bug: usize, result: SeedRangeResult) {
+        self.bugs[bug].range_results.push(result);
+        let finished = self.range_results().count() as u64;
+        let missed = self.range_results().filter(|r| r.caught.is_none()).count() as u64;
+        if let Some(progress) = &mut self.progress_line {
             progress.tick(finished, missed);
         }
     }
 }
 
-/// Shares the state of a [`Search`] with another thread.
-pub struct SearchHandle(Arc<Mutex<State>>);
+/// Shares the state of a [`BugSearch`] with another thread.
+pub struct BugSearchHandle(Arc<Mutex<PartialSearchResults>>);
 
-impl SearchHandle {
+impl BugSearchHandle {
     /// Returns the result of the finished ranges. Later calls on any handle of the same search
     /// return `None`.
-    pub fn finish(&self) -> Option<SearchResult> {
-        let mut state = locked(&self.0);
-        state.progress.take()?.clear();
-        let wall: f64 = state.ranges().map(|r| r.wall.as_secs_f64()).sum();
-        let cpu_fraction = cpu_seconds().map_or(1.0, |cpu| (cpu / wall.max(1e-9)).min(1.0));
-        let result =
-            |bug: &BugState| BugResult::new(bug.name, &bug.ranges, cpu_fraction, bug.shrunk);
-        Some(SearchResult {
+    pub fn take_result(&self) -> Option<BugSearchResult> {
+        let mut state = lock_ignoring_poison(&self.0);
+        state.progress_line.take()?.clear();
+        let wall: f64 = state.range_results().map(|r| r.wall_time.as_secs_f64()).sum();
+        let cpu_fraction = process_cpu_seconds().map_or(1.0, |cpu| (cpu / wall.max(1e-9)).min(1.0));
+        let result = |bug: &PartialBugResults| {
+            BugCatchStats::new(bug.name, &bug.range_results, cpu_fraction, bug.shrunk_size)
+        };
+        Some(BugSearchResult {
             bugs: state.bugs.iter().filter_map(result).collect(),
-            targets: state.bugs.len(),
-            skipped: state.skipped.clone(),
+            selected_bug_count: state.bugs.len(),
+            skipped_bugs: state.skipped_bugs.clone(),
             seeds: state.seeds.clone(),
             elapsed: state.started.elapsed(),
-            cut_short: state.bugs.iter().any(|bug| (bug.ranges.len() as u64) < RANGES),
+            stopped_early: state
+                .bugs
+                .iter()
+                .any(|bug| (bug.range_results.len() as u64) < SEED_RANGE_COUNT),
         })
     }
 }
 
 /// Returns the CPU time of this process in seconds, if /proc is available.
-fn cpu_seconds() -> Option<f64> {
+fn process_cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // The `comm` field in parentheses may contain anything. utime and stime are the 12th and 13th
     // fields after it.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = |i: usize| fields.get(i)?.parse::<f64>().ok();
-    Some((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
+    Some((ticks(11)? + ticks(12)?) / CLOCK_TICKS_PER_SECOND)
 }
 
 #[cfg(test)]
@@ -208,6 +238,6 @@ mod tests {
 
     #[test]
     fn cpu_time_is_readable() {
-        assert!(cpu_seconds().is_some_and(|s| s >= 0.0));
+        assert!(process_cpu_seconds().is_some_and(|s| s >= 0.0));
     }
 }

@@ -5,49 +5,51 @@ use std::sync::Arc;
 
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::parallel::Stop;
+use kernel::parallel::ShouldStopFn;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known};
+use kernel::session::{Session, require_known_name};
 use kernel::shrink::Failure;
 use kernel::sweep::coverage;
 use serde::Serialize;
 
-use super::guide::Guide;
-use super::range::{Catch, RangeResult, search_range};
+use super::guide::CoverageGuide;
+use super::range::{BugCatch, SeedRangeResult, search_range};
 
 /// The name prefix of the scenarios of the default sweep.
-pub(super) const SWARM: &str = "swarm";
+pub(super) const SWARM_SCENARIO_PREFIX: &str = "swarm";
 /// The name prefix of injected changes that are harmless. They are searched for only if named
 /// explicitly.
-const NEUTRAL: &str = "neutral_";
+const NEUTRAL_BUG_PREFIX: &str = "neutral_";
 
 /// An injected bug, and the `swarm*` scenarios of its node.
-pub(super) struct Target {
+pub(super) struct TargetBug {
     pub name: &'static str,
-    pub swarms: Vec<Arc<Scenario>>,
+    pub swarm_scenarios: Vec<Arc<Scenario>>,
 }
 
 /// Bugs that are not searched for, because their node has no `swarm*` scenario.
 #[derive(Clone, Serialize)]
-pub(super) struct Skipped {
+pub(super) struct SkippedBugs {
     pub node: &'static str,
     pub plants: Vec<&'static str>,
 }
 
 /// Pairs each named bug with the `swarm*` scenarios of its node. If `names` is empty, selects all
 /// bugs except the `neutral_*` ones.
-pub(super) fn select(
+pub(super) fn select_target_bugs(
     session: &Session,
     names: &[String],
-) -> Result<(Vec<Target>, Vec<Skipped>), Error> {
+) -> Result<(Vec<TargetBug>, Vec<SkippedBugs>), Error> {
     let all = || session.registry.nodes.iter().flat_map(|n| n.plants).map(|p| p.0);
     for bug in names {
-        require_known(bug, all(), "unknown injected bug")?;
+        require_known_name(bug, all(), "unknown injected bug")?;
     }
     let mut swarms = Vec::new();
-    for name in session.library.scenario_names().iter().filter(|n| n.starts_with(SWARM)) {
-        swarms.push(session.scenario(name, &[])?);
+    for name in
+        session.library.scenario_names().iter().filter(|n| n.starts_with(SWARM_SCENARIO_PREFIX))
+    {
+        swarms.push(session.load_scenario(name, &[])?);
     }
     // Several nodes may share a bug. It is enough that one of them has a `swarm*` scenario.
     let has_swarm = |bug: &str| {
@@ -62,7 +64,7 @@ pub(super) fn select(
             swarms.iter().filter(|s| s.cluster.node.0 == node.word).cloned().collect();
         let wanted = |bug: &&str| {
             if names.is_empty() {
-                !bug.starts_with(NEUTRAL)
+                !bug.starts_with(NEUTRAL_BUG_PREFIX)
             } else {
                 names.iter().any(|w| w == bug)
             }
@@ -70,7 +72,9 @@ pub(super) fn select(
         let selected: Vec<&str> = node.plants.iter().map(|p| p.0).filter(wanted).collect();
         if !node_swarms.is_empty() {
             targets.extend(
-                selected.into_iter().map(|bug| Target { name: bug, swarms: node_swarms.clone() }),
+                selected
+                    .into_iter()
+                    .map(|bug| TargetBug { name: bug, swarm_scenarios: node_swarms.clone() }),
             );
             continue;
         }
@@ -79,13 +83,13 @@ pub(super) fn select(
             && !names.is_empty()
         {
             let text = format!(
-                "cannot search for {bug}: node `{}` has no scenario named {SWARM}*",
+                "cannot search for {bug}: node `{}` has no scenario named {SWARM_SCENARIO_PREFIX}*",
                 node.word
             );
             return Err(Error::usage(text));
         }
         if !unsearchable.is_empty() {
-            skipped.push(Skipped { node: node.word, plants: unsearchable });
+            skipped.push(SkippedBugs { node: node.word, plants: unsearchable });
         }
     }
     if targets.is_empty() {
@@ -94,32 +98,32 @@ pub(super) fn select(
     Ok((targets, skipped))
 }
 
-impl Target {
+impl TargetBug {
     /// Returns the options for running `seed` with this bug injected.
-    pub fn options(&self, seed: u64) -> Options {
+    pub fn run_options(&self, seed: u64) -> Options {
         Options { plants: vec![self.name.to_string()], trace: Trace::Ops, ..Options::seed(seed) }
     }
 
     /// Runs `seeds` until one fails. Returns `None` if `stop` ended the search.
-    pub fn search(
+    pub fn search_seeds(
         &self,
         session: &Session,
         range: u64,
         seeds: Range<u64>,
         guided: bool,
-        stop: Stop<'_>,
-    ) -> Result<Option<RangeResult>, Error> {
+        stop: ShouldStopFn<'_>,
+    ) -> Result<Option<SeedRangeResult>, Error> {
         let first = seeds.start;
         let mut next_seed = seeds.start;
-        let mut guide = Guide::default();
+        let mut guide = CoverageGuide::default();
         search_range(range, seeds, stop, &mut |_| {
             let (seed, branch) =
-                guide.next.take().map_or((next_seed, None), |(seed, at)| (seed, Some(at)));
+                guide.next_branch.take().map_or((next_seed, None), |(seed, at)| (seed, Some(at)));
             next_seed += u64::from(branch.is_none());
-            let at = ((seed - first) % self.swarms.len() as u64) as usize;
-            let scenario = &self.swarms[at];
+            let at = ((seed - first) % self.swarm_scenarios.len() as u64) as usize;
+            let scenario = &self.swarm_scenarios[at];
             let trace = if guided { Trace::Short } else { Trace::Ops };
-            let options = Options { branch, trace, ..self.options(seed) };
+            let options = Options { branch, trace, ..self.run_options(seed) };
             let with_context = |why| {
                 let bug = self.name;
                 let name = &scenario.name;
@@ -128,12 +132,15 @@ impl Target {
             let outcome =
                 kernel::run::run(scenario, session.registry, &options).map_err(with_context)?;
             if guided {
-                guide.record(branch.is_none().then_some(seed), coverage::pairs(&outcome));
+                guide.record_coverage(
+                    branch.is_none().then_some(seed),
+                    coverage::state_fault_pairs(&outcome),
+                );
             }
-            Ok(Failure::of(&outcome, scenario).map(|failure| Catch {
-                check: failure.check,
+            Ok(Failure::of(&outcome, scenario).map(|failure| BugCatch {
+                failed_check: failure.check,
                 seed,
-                scenario: at,
+                scenario_index: at,
             }))
         })
     }

@@ -1,52 +1,58 @@
 //! The result of a search as a table.
 
-use report::table::{row, table};
-use report::text::grouped;
+use report::table::{render_table, table_row};
+use report::text::format_thousands;
 
-use super::range::RANGES;
-use super::result::SearchResult;
-use super::target::{SWARM, Skipped};
+use super::range::SEED_RANGE_COUNT;
+use super::result::BugSearchResult;
+use super::target::{SWARM_SCENARIO_PREFIX, SkippedBugs};
 
 /// Renders the output of `plants`.
-pub fn text(result: &SearchResult) -> String {
+pub fn render_text(result: &BugSearchResult) -> String {
     let headings =
         ["bug", "check", "caught", "seeds p50", "p95", "cpu p50", "rate", "95% CI", "shrunk to"];
-    let mut lines = vec![row(headings)];
+    let mut lines = vec![table_row(headings)];
     for bug in &result.bugs {
         let percent = |fraction: f64| format!("{:.2}%", fraction * 100.0);
-        let interval =
-            format!("{:.2}..{:.2}%", bug.rate_interval.0 * 100.0, bug.rate_interval.1 * 100.0);
-        lines.push(row([
+        let interval = format!(
+            "{:.2}..{:.2}%",
+            bug.catch_rate_interval.0 * 100.0,
+            bug.catch_rate_interval.1 * 100.0
+        );
+        lines.push(table_row([
             bug.name,
-            bug.check.as_deref().unwrap_or("-"),
-            &format!("{} of {}", bug.caught, bug.ranges),
-            &bug.seeds_p50.show(grouped),
-            &bug.seeds_p95.show(grouped),
-            &bug.cpu_s_p50.show(|s| format!("{s:.1} s")),
-            &percent(bug.rate),
+            bug.top_catching_check.as_deref().unwrap_or("-"),
+            &format!("{} of {}", bug.ranges_with_catch, bug.finished_ranges),
+            &bug.seeds_p50.format_with(format_thousands),
+            &bug.seeds_p95.format_with(format_thousands),
+            &bug.cpu_s_p50.format_with(|s| format!("{s:.1} s")),
+            &percent(bug.catch_rate),
             &interval,
-            &bug.shrunk.map_or("-".into(), |size| {
-                let faults = host::human::counted(size.faults, "faults");
-                format!("{faults}, {}", host::human::counted(size.operations, "ops"))
+            &bug.shrunk_size.map_or("-".into(), |size| {
+                let faults = host::human::format_count(size.fault_count, "faults");
+                format!("{faults}, {}", host::human::format_count(size.operation_count, "ops"))
             }),
         ]));
     }
-    let caught = result.caught();
+    let caught = result.caught_bug_count();
     let seconds = result.elapsed.as_secs_f64();
-    let mut text = table(lines, 0, Some(2));
+    let mut text = render_table(lines, 0, Some(2));
     text.push_str(&format!(
         "\n{caught} of {} caught in {seconds:.0} s; {} per range\n",
-        host::human::counted(result.targets, "injected bugs"),
-        host::human::counted((result.seeds.end - result.seeds.start) / RANGES, "seeds")
+        host::human::format_count(result.selected_bug_count, "injected bugs"),
+        host::human::format_count(
+            (result.seeds.end - result.seeds.start) / SEED_RANGE_COUNT,
+            "seeds"
+        )
     ));
-    if result.cut_short {
+    if result.stopped_early {
         text.push_str("incomplete: the search stopped before all ranges were finished\n");
     }
-    for Skipped { node, plants } in &result.skipped {
-        let count = host::human::counted(plants.len(), "bugs");
+    for SkippedBugs { node, plants } in &result.skipped_bugs {
+        let count = host::human::format_count(plants.len(), "bugs");
         let names = plants.join(", ");
         text.push_str(&format!(
-            "skipped {count} of node `{node}`, which has no scenario named {SWARM}*: {names}\n"
+            "skipped {count} of node `{node}`, which has no scenario named {SWARM_SCENARIO_PREFIX}*: {names}\n"
         ));
     }
     text

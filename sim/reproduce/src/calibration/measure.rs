@@ -4,21 +4,21 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use host::real::Machine;
-use host::{Calibration, Host, Job};
+use host::{BenchmarkFn, Calibration, Host};
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::registry::Registry;
-use report::progress::Progress;
+use report::progress::ProgressLine;
 
-use super::cost::{Costs, KindCost, Timing};
-use super::environment::Environment;
+use super::cost::{BenchmarkTiming, MeasuredCosts, WorkKindCost};
+use super::environment::CalibrationEnvironment;
 
 /// The minimum duration of a round.
-const ROUND: Duration = Duration::from_millis(2);
+const ROUND_DURATION_MIN: Duration = Duration::from_millis(2);
 
 /// The configuration of a calibration.
 #[derive(Debug)]
-pub struct Config {
+pub struct CalibrationConfig {
     /// How many times each benchmark is timed; at least 1.
     pub rounds: u64,
     /// The date to record, as YYYY-MM-DD.
@@ -27,10 +27,10 @@ pub struct Config {
 
 /// One kind of work at one input size.
 struct Benchmark {
-    bytes: u64,
-    job: Job,
+    input_bytes: u64,
+    job: BenchmarkFn,
     /// Repetitions in each round.
-    repetitions: u64,
+    repetitions_per_round: u64,
     /// The time of one repetition, for each round.
     samples_ns: Vec<f64>,
 }
@@ -42,24 +42,32 @@ struct BenchmarkGroup {
 }
 
 /// Measures every kind of work in the registry.
-pub fn run(registry: &Registry, config: Config) -> Result<Costs, Error> {
-    let Config { rounds, date } = config;
-    let environment = Environment::detect(date);
+pub fn run_calibration(
+    registry: &Registry,
+    config: CalibrationConfig,
+) -> Result<MeasuredCosts, Error> {
+    let CalibrationConfig { rounds, date } = config;
+    let environment = CalibrationEnvironment::detect(date);
     if registry.calibrations.is_empty() {
         return Err(Error::usage("nothing to calibrate: no node registers a calibration"));
     }
     let mut kinds = Vec::new();
     for BenchmarkGroup { work, benchmarks: pieces } in
-        measure(registry.calibrations.clone(), rounds)?
+        run_benchmark_rounds(registry.calibrations.clone(), rounds)?
     {
-        let timings = pieces.into_iter().map(|p| Timing::new(p.bytes, p.repetitions, p.samples_ns));
-        kinds.push(KindCost::new(&work, timings.collect()));
+        let timings = pieces
+            .into_iter()
+            .map(|p| BenchmarkTiming::new(p.input_bytes, p.repetitions_per_round, p.samples_ns));
+        kinds.push(WorkKindCost::new(&work, timings.collect()));
     }
-    Ok(Costs { environment, rounds, kinds })
+    Ok(MeasuredCosts { environment, rounds, kinds })
 }
 
 /// Runs all rounds in a task on a real (not simulated) host.
-fn measure(calibrations: Vec<Calibration>, rounds: u64) -> Result<Vec<BenchmarkGroup>, Error> {
+fn run_benchmark_rounds(
+    calibrations: Vec<Calibration>,
+    rounds: u64,
+) -> Result<Vec<BenchmarkGroup>, Error> {
     let failure = |text: String| Error::new(exit::IO, format!("calibrate: {text}"));
     let machine = Machine::diskless("calibrate").start().map_err(|e| failure(e.to_string()))?;
     let host = machine.host();
@@ -69,20 +77,21 @@ fn measure(calibrations: Vec<Calibration>, rounds: u64) -> Result<Vec<BenchmarkG
     host.thread("calibrate").spawn("calibrate", {
         let host = host.clone();
         async move {
-            let mut kinds = prepare(&host, calibrations).await;
+            let mut kinds = prepare_benchmarks(&host, calibrations).await;
             for _ in 0..rounds {
                 for benchmark in kinds.iter_mut().flat_map(|k| &mut k.benchmarks) {
-                    let spent = timed(&mut benchmark.job, benchmark.repetitions).await;
+                    let spent =
+                        time_repetitions(&mut benchmark.job, benchmark.repetitions_per_round).await;
                     benchmark
                         .samples_ns
-                        .push(spent.as_nanos() as f64 / benchmark.repetitions as f64);
+                        .push(spent.as_nanos() as f64 / benchmark.repetitions_per_round as f64);
                     let _ = tick.send(());
                 }
             }
             let _ = done.send(kinds);
         }
     });
-    let mut progress = Progress::new("calibrate", total).counting("rounds");
+    let mut progress = ProgressLine::new("calibrate", total).with_item_noun("rounds");
     for n in 1.. {
         match ticks.recv() {
             Ok(()) => progress.tick(n, 0),
@@ -96,24 +105,29 @@ fn measure(calibrations: Vec<Calibration>, rounds: u64) -> Result<Vec<BenchmarkG
 }
 
 /// Prepares every benchmark and finds how many repetitions fill a round.
-async fn prepare(host: &Host, calibrations: Vec<Calibration>) -> Vec<BenchmarkGroup> {
+async fn prepare_benchmarks(host: &Host, calibrations: Vec<Calibration>) -> Vec<BenchmarkGroup> {
     let mut kinds = Vec::new();
     for work in calibrations {
         let mut benchmarks = Vec::new();
-        for &bytes in work.sizes {
-            let mut job = (work.prepare)(host, bytes);
-            let mut repetitions = 1;
-            while timed(&mut job, repetitions).await < ROUND {
-                repetitions *= 2;
+        for &input_bytes in work.sizes {
+            let mut job = (work.prepare)(host, input_bytes);
+            let mut repetitions_per_round = 1;
+            while time_repetitions(&mut job, repetitions_per_round).await < ROUND_DURATION_MIN {
+                repetitions_per_round *= 2;
             }
-            benchmarks.push(Benchmark { bytes, job, repetitions, samples_ns: Vec::new() });
+            benchmarks.push(Benchmark {
+                input_bytes,
+                job,
+                repetitions_per_round,
+                samples_ns: Vec::new(),
+            });
         }
         kinds.push(BenchmarkGroup { work, benchmarks });
     }
     kinds
 }
 
-async fn timed(job: &mut Job, repetitions: u64) -> Duration {
+async fn time_repetitions(job: &mut BenchmarkFn, repetitions: u64) -> Duration {
     let started = Instant::now();
     std::hint::black_box(job(repetitions).await);
     started.elapsed()

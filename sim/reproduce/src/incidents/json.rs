@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::query::{Entry, Matches};
+use super::query::{IncidentMatch, IncidentMatches};
 
 #[derive(Serialize)]
 struct IncidentJson<'a> {
@@ -31,16 +31,16 @@ struct IncidentJson<'a> {
 }
 
 /// Renders the output of `incidents --format json`.
-pub fn json(matches: &Matches) -> String {
-    matches.entries.iter().map(line).collect()
+pub fn render_json(matches: &IncidentMatches) -> String {
+    matches.entries.iter().map(incident_json_line).collect()
 }
 
-fn line(entry: &Entry) -> String {
-    let Entry { incident, similarity, runs } = entry;
+fn incident_json_line(entry: &IncidentMatch) -> String {
+    let IncidentMatch { incident, similarity, runs } = entry;
     let report = &incident.report;
     let pair = runs.as_ref().and_then(|runs| runs.as_ref().ok());
     let error = runs.as_ref().and_then(|runs| runs.as_ref().err());
-    kernel::json::line(&IncidentJson {
+    kernel::json::to_json_line(&IncidentJson {
         name: &incident.name,
         symptom: &report.symptom.0,
         system: &report.system.0,
@@ -51,8 +51,8 @@ fn line(entry: &Entry) -> String {
         differs: &report.differs.0,
         symptoms: &incident.symptoms,
         cure: &incident.cure,
-        run: pair.map(|pair| pair.unfixed.json(Some(&pair.fixed))),
-        not_run: error.map(|error| error.text.as_str()),
+        run: pair.map(|pair| pair.unfixed_outcome.json(Some(&pair.fixed_outcome))),
+        not_run: error.map(|error| error.message.as_str()),
         alike: similarity.as_ref().map(|similarity| similarity.confirmed.as_slice()),
         unlike: similarity.as_ref().map(|similarity| similarity.contradicted.as_slice()),
     })

@@ -4,18 +4,20 @@ use kernel::library::IncidentEntry;
 use kernel::scenario::Incident;
 
 /// The number of leading characters of a keyword that must match, so that "stops" finds "stopped".
-const STEM: usize = 4;
+const KEYWORD_STEM_CHARS: usize = 4;
 
 /// Returns the incidents that contain all `words` or, if there are none, those whose symptom
 /// contains at least two. Among these, only the incidents with the most words in their symptom are
 /// kept.
-pub(super) fn best_matches<'a>(
+pub(super) fn best_keyword_matches<'a>(
     all: &'a [IncidentEntry],
     words: &[String],
 ) -> Vec<&'a IncidentEntry> {
     let words = words.join(" ").to_lowercase();
     let stem = |word: &str| {
-        word.chars().take(if word.contains('_') { usize::MAX } else { STEM }).collect()
+        word.chars()
+            .take(if word.contains('_') { usize::MAX } else { KEYWORD_STEM_CHARS })
+            .collect()
     };
     let stems: Vec<String> = words.split_whitespace().map(stem).collect();
     let count = |text: &str| {

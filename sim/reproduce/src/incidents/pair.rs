@@ -2,50 +2,50 @@
 
 use std::sync::Arc;
 
-use kernel::error::{Error, worst};
+use kernel::error::{Error, worst_exit_code};
 use kernel::history::Trace;
 use kernel::library::IncidentEntry;
 use kernel::outcome::Outcome;
-use kernel::run::{Options, run, show};
+use kernel::run::{Options, format_metric, run};
 use kernel::scenario::{Scenario, Symptom};
 use kernel::session::Session;
 
-pub(super) struct RunPair {
+pub(super) struct IncidentRunPair {
     /// The scenario of the incident.
     pub scenario: Arc<Scenario>,
-    pub unfixed: Outcome,
-    pub fixed: Outcome,
+    pub unfixed_outcome: Outcome,
+    pub fixed_outcome: Outcome,
 }
 
-impl RunPair {
+impl IncidentRunPair {
     pub fn run(
         session: &Session,
         incident: &IncidentEntry,
         seed: u64,
         trace: Trace,
-    ) -> Result<RunPair, Error> {
+    ) -> Result<IncidentRunPair, Error> {
         let outcome = |scenario, trace| {
             let options = Options { trace, ..Options::seed(seed) };
             run(scenario, session.registry, &options)
                 .map_err(|why| Error::run_failed(&incident.name, why))
         };
-        let scenario = session.scenario(&incident.name, &[])?;
-        let fix = session.scenario(&incident.cure, &[])?;
-        let unfixed = outcome(&scenario, trace)?;
-        let fixed = outcome(&fix, Trace::Off)?;
-        Ok(RunPair { scenario, unfixed, fixed })
+        let scenario = session.load_scenario(&incident.name, &[])?;
+        let fix = session.load_scenario(&incident.cure, &[])?;
+        let unfixed_outcome = outcome(&scenario, trace)?;
+        let fixed_outcome = outcome(&fix, Trace::Off)?;
+        Ok(IncidentRunPair { scenario, unfixed_outcome, fixed_outcome })
     }
 
     pub fn exit_code(&self) -> i32 {
-        worst([self.unfixed.exit_code(), self.fixed.exit_code()])
+        worst_exit_code([self.unfixed_outcome.exit_code(), self.fixed_outcome.exit_code()])
     }
 
     /// Describes each of the incident's symptoms as measured in `outcome`, followed by the verdict
     /// if that run failed.
-    pub fn symptom_values(&self, outcome: &Outcome) -> Vec<String> {
+    pub fn describe_symptoms(&self, outcome: &Outcome) -> Vec<String> {
         let describe = |(_, symptom): &(String, Symptom)| match symptom {
             Symptom::Measured { name, .. } => {
-                format!("{name} {}", outcome.measure(name).map_or("-".to_string(), show))
+                format!("{name} {}", outcome.measure(name).map_or("-".to_string(), format_metric))
             }
             Symptom::Violates(check) => {
                 let violated = outcome.violations.iter().any(|v| v.check == *check);

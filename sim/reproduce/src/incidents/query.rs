@@ -3,57 +3,57 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use kernel::error::{Error, worst};
+use kernel::error::{Error, worst_exit_code};
 use kernel::history::Trace;
 use kernel::library::IncidentEntry;
 use kernel::outcome::exit;
-use kernel::session::{Session, require_known};
-use report::progress::Progress;
+use kernel::session::{Session, require_known_name};
+use report::progress::ProgressLine;
 
-use super::keywords::best_matches;
-use super::observed::{Observed, Similarity};
-use super::pair::RunPair;
+use super::keywords::best_keyword_matches;
+use super::observed::{SymptomSimilarity, UserObservations};
+use super::pair::IncidentRunPair;
 
 /// The criteria for selecting incidents.
 #[derive(Debug)]
-pub struct Query {
+pub struct IncidentQuery {
     /// The name of one incident or of its fix, or keywords to search for. If empty, all incidents
     /// are selected.
-    pub words: Vec<String>,
+    pub keywords: Vec<String>,
     /// A file of the user's own metrics. Only incidents with a matching symptom are listed, best match first.
-    pub like: Option<PathBuf>,
+    pub user_metrics_file: Option<PathBuf>,
     /// Whether to run each listed incident with and without its fix.
-    pub run: bool,
+    pub should_run: bool,
     /// The seed for all runs.
     pub seed: u64,
     /// The trace level to record if the query names one incident.
-    pub trace: Trace,
+    pub trace_level: Trace,
 }
 
 /// The incidents that a query found.
-pub struct Matches {
-    pub(super) entries: Vec<Entry>,
+pub struct IncidentMatches {
+    pub(super) entries: Vec<IncidentMatch>,
     /// Whether the query named one incident, which is then the only entry and has been run.
-    pub(super) by_name: bool,
+    pub(super) matched_by_name: bool,
 }
 
-pub(super) struct Entry {
+pub(super) struct IncidentMatch {
     pub incident: IncidentEntry,
     /// How the user's metrics compare with the symptoms, if any were given.
-    pub similarity: Option<Similarity>,
+    pub similarity: Option<SymptomSimilarity>,
     /// The runs, if they were requested, or the error that prevents them on this machine.
-    pub runs: Option<Result<RunPair, Error>>,
+    pub runs: Option<Result<IncidentRunPair, Error>>,
 }
 
-impl Matches {
+impl IncidentMatches {
     /// Returns the worst exit code of all runs. An incident that could not be run is an error only
     /// if the query named it.
     pub fn into_exit_code(self) -> Result<i32, Error> {
         let mut code = exit::OK;
         for runs in self.entries.into_iter().filter_map(|entry| entry.runs) {
             match runs {
-                Ok(pair) => code = worst([code, pair.exit_code()]),
-                Err(error) if self.by_name => return Err(error),
+                Ok(pair) => code = worst_exit_code([code, pair.exit_code()]),
+                Err(error) if self.matched_by_name => return Err(error),
                 Err(_) => {}
             }
         }
@@ -62,36 +62,45 @@ impl Matches {
 }
 
 /// Finds the incidents that match `query`.
-pub fn find(session: &Session, query: &Query) -> Result<Matches, Error> {
+pub fn find_incidents(session: &Session, query: &IncidentQuery) -> Result<IncidentMatches, Error> {
     let all = session.library.incidents()?;
-    let entry = |incident: &IncidentEntry| Entry {
+    let entry = |incident: &IncidentEntry| IncidentMatch {
         incident: incident.clone(),
         similarity: None,
         runs: None,
     };
-    if let [name] = &query.words[..]
+    if let [name] = &query.keywords[..]
         && let Some(incident) = all.iter().find(|i| i.name == *name || i.cure == *name)
     {
-        let runs = Some(RunPair::run(session, incident, query.seed, query.trace));
-        return Ok(Matches { entries: vec![Entry { runs, ..entry(incident) }], by_name: true });
+        let runs = Some(IncidentRunPair::run(session, incident, query.seed, query.trace_level));
+        return Ok(IncidentMatches {
+            entries: vec![IncidentMatch { runs, ..entry(incident) }],
+            matched_by_name: true,
+        });
     }
-    let mut entries: Vec<Entry> = best_matches(&all, &query.words).into_iter().map(entry).collect();
-    if entries.is_empty() && !query.words.is_empty() {
+    let mut entries: Vec<IncidentMatch> =
+        best_keyword_matches(&all, &query.keywords).into_iter().map(entry).collect();
+    if entries.is_empty() && !query.keywords.is_empty() {
         let names = all.iter().map(|incident| incident.name.as_str());
-        require_known(&query.words.join(" "), names, "no incident has the name or keywords")?;
+        require_known_name(
+            &query.keywords.join(" "),
+            names,
+            "no incident has the name or keywords",
+        )?;
     }
-    if let Some(path) = &query.like {
+    if let Some(path) = &query.user_metrics_file {
         rank_by_similarity(session, path, &mut entries)?;
     }
-    if query.run {
-        let mut progress = Progress::of("incidents", entries.len() as u64, "pairs");
+    if query.should_run {
+        let mut progress = ProgressLine::for_slow_items("incidents", entries.len() as u64, "pairs");
         for (done, entry) in (1..).zip(&mut entries) {
-            entry.runs = Some(RunPair::run(session, &entry.incident, query.seed, Trace::Off));
+            entry.runs =
+                Some(IncidentRunPair::run(session, &entry.incident, query.seed, Trace::Off));
             progress.tick(done, 0);
         }
         progress.clear();
     }
-    Ok(Matches { entries, by_name: false })
+    Ok(IncidentMatches { entries, matched_by_name: false })
 }
 
 /// Keeps the entries with a symptom that the metrics in `path` confirm. Those with the fewest contradicted
@@ -99,20 +108,21 @@ pub fn find(session: &Session, query: &Query) -> Result<Matches, Error> {
 fn rank_by_similarity(
     session: &Session,
     path: &Path,
-    entries: &mut Vec<Entry>,
+    entries: &mut Vec<IncidentMatch>,
 ) -> Result<(), Error> {
-    let observed = Observed::read(path, session.registry)?;
+    let observed = UserObservations::read_file(path, session.registry)?;
     for entry in entries.iter_mut() {
-        let similarity = observed.compare(&entry.incident.symptoms);
-        entry.similarity =
-            Some(similarity.map_err(|why| Error::data(format!("{}: {why}", path.display())))?);
+        let similarity = observed.compare_with_symptoms(&entry.incident.symptoms);
+        entry.similarity = Some(
+            similarity.map_err(|why| Error::invalid_data(format!("{}: {why}", path.display())))?,
+        );
     }
     entries.retain(|entry| entry.similarity.iter().any(|s| !s.confirmed.is_empty()));
     entries.sort_by_key(|entry| {
         entry
             .similarity
             .as_ref()
-            .map(|s| (s.contradicted.len(), Reverse(s.confirmed.len()), s.unmeasured))
+            .map(|s| (s.contradicted.len(), Reverse(s.confirmed.len()), s.unmeasured_count))
     });
     Ok(())
 }

@@ -16,46 +16,46 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use kernel::claims::accept::scaled;
-use kernel::claims::{Role, Row, Simulated};
+use kernel::claims::accept::scale_constant;
+use kernel::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::profile::Constant;
 use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known};
-use kernel::sweep::batch::{BatchEntry, MetricValues, Runs};
-use report::interrupt::Interrupt;
+use kernel::session::{Session, require_known_name};
+use kernel::sweep::batch::{BatchEntry, MetricValues, ScenarioRuns};
+use report::interrupt::InterruptHandler;
 
 use super::score::ScoredRow;
-use super::selection::Selection;
+use super::selection::ClaimSelection;
 use crate::batch::run_batch;
 
 /// The number of seeds per trial.
-const SEEDS: u64 = 2;
+const SEEDS_PER_TRIAL: u64 = 2;
 /// The maximum number of rounds. Each round runs two trials per constant.
-const ROUNDS_MAX: usize = 10;
+const FIT_ROUNDS_MAX: usize = 10;
 /// The factor of the first step.
-const STEP_FIRST: f64 = 1.4;
+const INITIAL_STEP_FACTOR: f64 = 1.4;
 /// The search ends when the step factor falls below this value.
-const STEP_LAST: f64 = 1.04;
+const STEP_FACTOR_MIN: f64 = 1.04;
 /// The bounds of a constant, in percent of the profile's value.
-const PERCENT_BOUNDS: std::ops::RangeInclusive<u64> = 25..=400;
+const CONSTANT_PERCENT_BOUNDS: std::ops::RangeInclusive<u64> = 25..=400;
 
 /// Fitted constants and the rows that they were fitted on.
-pub(super) struct Fit {
+pub(super) struct ProfileFit {
     pub profile: String,
     pub scenario: String,
     pub constants: Vec<FittedConstant>,
     /// The constants as overrides of scenario keys.
-    sets: Vec<(String, String)>,
-    pub rows: BTreeSet<String>,
-    pub trials: usize,
+    setting_overrides: Vec<(String, String)>,
+    pub fitted_row_names: BTreeSet<String>,
+    pub trial_count: usize,
 }
 
 pub(super) struct FittedConstant {
     pub name: String,
-    pub before: String,
-    pub after: String,
+    pub original_value: String,
+    pub fitted_value: String,
 }
 
 /// The constants to fit, and the rows to fit them on.
@@ -63,30 +63,31 @@ struct FitProblem {
     scenario: Arc<Scenario>,
     constants: Vec<Constant>,
     /// Metrics with their published values.
-    targets: Vec<(String, f64)>,
-    rows: BTreeSet<String>,
+    target_metrics: Vec<(String, f64)>,
+    fitted_row_names: BTreeSet<String>,
 }
 
 /// Returns a row's metric and the midpoint of its published interval.
-fn figure(row: &Row) -> Option<(&str, f64)> {
-    let Simulated::Measure(name, printed) = &row.simulated else { return None };
+fn metric_and_midpoint(row: &ClaimRow) -> Option<(&str, f64)> {
+    let SimulatedQuantity::Measure(name, printed) = &row.simulated else { return None };
     printed.interval().map(|(low, high)| (name.as_str(), (low + high) / 2.0))
 }
 
 impl FitProblem {
-    fn new(selection: &Selection<'_>, scenario_name: &str) -> Result<FitProblem, Error> {
+    fn new(selection: &ClaimSelection<'_>, scenario_name: &str) -> Result<FitProblem, Error> {
         let names: BTreeSet<&str> = selection.rows.iter().map(|(s, _)| s.name.as_str()).collect();
-        require_known(scenario_name, names, "--fit-on: this report has no scenario")?;
+        require_known_name(scenario_name, names, "--fit-on: this report has no scenario")?;
         let (first, _) = selection
             .rows
             .iter()
             .find(|(s, _)| s.name == scenario_name)
             .expect("the name was validated above");
         let profile = &first.head.profile;
-        let fitted = selection.rows.iter().filter(|(_, row)| row.role == Role::Fitted);
+        let fitted = selection.rows.iter().filter(|(_, row)| row.role == ClaimRole::Fitted);
         let same_profile = fitted.filter(|(s, _)| s.head.profile == *profile);
-        let (fitted_rows, metrics): (BTreeSet<String>, BTreeSet<&str>) =
-            same_profile.filter_map(|(_, row)| Some((row.name(), figure(row)?.0))).unzip();
+        let (fitted_rows, metrics): (BTreeSet<String>, BTreeSet<&str>) = same_profile
+            .filter_map(|(_, row)| Some((row.name(), metric_and_midpoint(row)?.0)))
+            .unzip();
         if fitted_rows.is_empty() {
             let text = format!(
                 "--fit-on: profile {} has no constants that were fitted on this report",
@@ -97,8 +98,9 @@ impl FitProblem {
         let is_fitted = |c: &&Constant| c.fitted_on.iter().any(|row| fitted_rows.contains(row));
         let constants = first.profile.constants.iter().filter(is_fitted).cloned().collect();
         let rows = selection.rows.iter().filter(|(s, _)| s.name == scenario_name);
-        let rows = rows.filter(|(_, row)| figure(row).is_some_and(|f| metrics.contains(f.0)));
-        let rows: Vec<&(Arc<Scenario>, Row)> = rows.collect();
+        let rows =
+            rows.filter(|(_, row)| metric_and_midpoint(row).is_some_and(|f| metrics.contains(f.0)));
+        let rows: Vec<&(Arc<Scenario>, ClaimRow)> = rows.collect();
         let Some((scenario, _)) = rows.first() else {
             let metrics: Vec<&str> = metrics.into_iter().collect();
             let text =
@@ -106,73 +108,80 @@ impl FitProblem {
             return Err(Error::usage(text));
         };
         // The published value, scaled down like the model.
-        let modelled = |(s, row): &&(Arc<Scenario>, Row)| {
-            let (name, value) = figure(row)?;
+        let modelled = |(s, row): &&(Arc<Scenario>, ClaimRow)| {
+            let (name, value) = metric_and_midpoint(row)?;
             let scale = if row.sized { s.head.scale as f64 } else { 1.0 };
             Some((name.to_string(), value / scale))
         };
         Ok(FitProblem {
             scenario: scenario.clone(),
             constants,
-            targets: rows.iter().filter_map(modelled).collect(),
-            rows: rows.iter().map(|(_, row)| row.name()).collect(),
+            target_metrics: rows.iter().filter_map(modelled).collect(),
+            fitted_row_names: rows.iter().map(|(_, row)| row.name()).collect(),
         })
     }
 
     /// Returns the value of each constant at the given percentage of the profile's value.
-    fn values(&self, percent: &[u64]) -> Vec<String> {
+    fn scaled_constant_values(&self, percent: &[u64]) -> Vec<String> {
         let value = |(c, p): (&Constant, &u64)| {
-            scaled(&c.value, *p).map_or_else(|| c.value.clone(), |(value, _)| value)
+            scale_constant(&c.value, *p).map_or_else(|| c.value.clone(), |(value, _)| value)
         };
         self.constants.iter().zip(percent).map(value).collect()
     }
 
-    fn sets(&self, percent: &[u64]) -> Vec<(String, String)> {
+    fn setting_overrides(&self, percent: &[u64]) -> Vec<(String, String)> {
         let keys = self.constants.iter().map(|c| format!("profile.{}.value", c.name));
-        keys.zip(self.values(percent)).collect()
+        keys.zip(self.scaled_constant_values(percent)).collect()
     }
 
     /// Returns the fit error: the sum of `ln(simulated / published)` squared over all targets.
-    fn distance(&self, runs: &Runs) -> f64 {
-        let error = |(name, published): &(String, f64)| match runs.metric(name, &(0..SEEDS)) {
+    fn squared_log_error(&self, runs: &ScenarioRuns) -> f64 {
+        let error = |(name, published): &(String, f64)| match runs
+            .metric_values(name, &(0..SEEDS_PER_TRIAL))
+        {
             MetricValues::Complete(spread, _) if spread.p50 > 0.0 => {
                 (spread.p50 / published).ln().powi(2)
             }
             _ => f64::INFINITY,
         };
-        self.targets.iter().map(error).sum()
+        self.target_metrics.iter().map(error).sum()
     }
 }
 
 /// Fits the report's constants on the named scenario. Returns `None` if interrupted.
-pub(super) fn fit(
-    selection: &Selection<'_>,
+pub(super) fn fit_constants(
+    selection: &ClaimSelection<'_>,
     scenario_name: &str,
     jobs: usize,
-    interrupt: &Interrupt,
-) -> Result<Option<Fit>, Error> {
+    interrupt: &InterruptHandler,
+) -> Result<Option<ProfileFit>, Error> {
     let problem = FitProblem::new(selection, scenario_name)?;
     let session = selection.session;
-    let mut trials = 0;
+    let mut trial_count = 0;
     let mut evaluate = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Error> {
         let order = |point: &Vec<u64>| {
-            BatchEntry::new(session, scenario_name, problem.sets(point), 0..SEEDS)
+            BatchEntry::new(
+                session,
+                scenario_name,
+                problem.setting_overrides(point),
+                0..SEEDS_PER_TRIAL,
+            )
         };
         let orders: Vec<BatchEntry> = points.iter().map(order).collect::<Result<_, _>>()?;
-        trials += points.len();
+        trial_count += points.len();
         let runs = run_batch(session, "fit", &orders, jobs, interrupt)?;
-        Ok(runs.map(|all| all.iter().map(|runs| problem.distance(runs)).collect()))
+        Ok(runs.map(|all| all.iter().map(|runs| problem.squared_log_error(runs)).collect()))
     };
     let mut current = vec![100; problem.constants.len()];
     let Some(mut best) = evaluate(std::slice::from_ref(&current))?.map(|d| d[0]) else {
         return Ok(None);
     };
-    let mut step = STEP_FIRST;
-    for _ in 0..ROUNDS_MAX {
+    let mut step = INITIAL_STEP_FACTOR;
+    for _ in 0..FIT_ROUNDS_MAX {
         let neighbour = |(i, factor): (usize, f64)| {
             let mut point = current.clone();
             point[i] = (point[i] as f64 * factor).round() as u64;
-            (point != current && PERCENT_BOUNDS.contains(&point[i])).then_some(point)
+            (point != current && CONSTANT_PERCENT_BOUNDS.contains(&point[i])).then_some(point)
         };
         let moves = (0..current.len()).flat_map(|i| [(i, step), (i, 1.0 / step)]);
         let points: Vec<Vec<u64>> = moves.filter_map(neighbour).collect();
@@ -185,53 +194,71 @@ pub(super) fn fit(
             }
             None => step = step.sqrt(),
         }
-        if step < STEP_LAST {
+        if step < STEP_FACTOR_MIN {
             break;
         }
     }
     if !best.is_finite() {
-        let names: Vec<&str> = problem.targets.iter().map(|(name, _)| name.as_str()).collect();
+        let names: Vec<&str> =
+            problem.target_metrics.iter().map(|(name, _)| name.as_str()).collect();
         let text = format!(
             "--fit-on: not every run of `{scenario_name}` produced {}",
             names.join(" and ")
         );
-        return Err(Error::data(text));
+        return Err(Error::invalid_data(text));
     }
-    let sets = problem.sets(&current);
-    let values = problem.values(&current);
+    let setting_overrides = problem.setting_overrides(&current);
+    let values = problem.scaled_constant_values(&current);
     let profile = problem.scenario.head.profile.0.clone();
     let constants = problem.constants.iter().zip(values);
     let constants = constants
-        .map(|(c, after)| FittedConstant { name: c.name.clone(), before: c.value.clone(), after })
+        .map(|(c, fitted_value)| FittedConstant {
+            name: c.name.clone(),
+            original_value: c.value.clone(),
+            fitted_value,
+        })
         .collect();
     let scenario = scenario_name.to_string();
-    let rows = problem.rows;
-    Ok(Some(Fit { profile, scenario, constants, sets, rows, trials }))
+    let fitted_row_names = problem.fitted_row_names;
+    Ok(Some(ProfileFit {
+        profile,
+        scenario,
+        constants,
+        setting_overrides,
+        fitted_row_names,
+        trial_count,
+    }))
 }
 
-impl Fit {
+impl ProfileFit {
     /// Sets the constants in all scenarios that use the profile.
-    pub fn apply(&self, selection: &mut Selection<'_>) {
-        for scenario in selection.all.iter().filter(|s| s.head.profile.0 == self.profile) {
-            selection.sets.entry(scenario.name.clone()).or_default().extend(self.sets.clone());
+    pub fn apply(&self, selection: &mut ClaimSelection<'_>) {
+        for scenario in selection.all_scenarios.iter().filter(|s| s.head.profile.0 == self.profile)
+        {
+            selection
+                .setting_overrides
+                .entry(scenario.name.clone())
+                .or_default()
+                .extend(self.setting_overrides.clone());
         }
     }
 
     /// Marks the rows used for this fit as fitted. Each previously fitted row takes the old role of
     /// the row that replaces it.
-    pub fn reassign_roles(&self, rows: &mut [ScoredRow]) {
-        let metric = |row: &Row| figure(row).map(|figure| figure.0.to_string());
-        let fitted = rows.iter().filter(|scored| self.rows.contains(&scored.row.name()));
-        let roles: BTreeMap<Option<String>, Role> =
+    pub fn reassign_row_roles(&self, rows: &mut [ScoredRow]) {
+        let metric = |row: &ClaimRow| metric_and_midpoint(row).map(|figure| figure.0.to_string());
+        let fitted =
+            rows.iter().filter(|scored| self.fitted_row_names.contains(&scored.row.name()));
+        let roles: BTreeMap<Option<String>, ClaimRole> =
             fitted.map(|scored| (metric(&scored.row), scored.row.role)).collect();
         let same_profile = |r: &&mut ScoredRow| r.scenario.head.profile.0 == self.profile;
         for scored in rows.iter_mut().filter(same_profile) {
-            if self.rows.contains(&scored.row.name()) {
-                scored.row.role = Role::Fitted;
-                scored.constants = self.constants.iter().map(|c| c.name.clone()).collect();
-            } else if scored.row.role == Role::Fitted {
+            if self.fitted_row_names.contains(&scored.row.name()) {
+                scored.row.role = ClaimRole::Fitted;
+                scored.profile_constants = self.constants.iter().map(|c| c.name.clone()).collect();
+            } else if scored.row.role == ClaimRole::Fitted {
                 let role = roles.get(&metric(&scored.row)).copied();
-                scored.row.role = role.unwrap_or(Role::Predicted);
+                scored.row.role = role.unwrap_or(ClaimRole::Predicted);
             }
         }
     }
@@ -239,18 +266,20 @@ impl Fit {
     /// Writes the profile with these constants.
     pub fn write_profile(&self, session: &Session, path: &Path) -> Result<(), Error> {
         let (_, text) = session.library.profile_text(&self.profile)?;
-        write_atomically(path, &self.rewritten(&text))
+        write_atomically(path, &self.rewrite_profile_text(&text))
     }
 
     /// Returns a profile's text with `value` and `fitted_on` replaced for each fitted constant.
-    fn rewritten(&self, text: &str) -> String {
+    fn rewrite_profile_text(&self, text: &str) -> String {
         let mut out = String::new();
         let mut new_value = None;
         let mut skipping = false;
-        let rows: Vec<String> = self.rows.iter().map(|row| format!("\"{row}\"")).collect();
+        let rows: Vec<String> =
+            self.fitted_row_names.iter().map(|row| format!("\"{row}\"")).collect();
         for line in text.lines() {
             if let Some(section) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
-                new_value = self.constants.iter().find(|c| c.name == section).map(|c| &c.after);
+                new_value =
+                    self.constants.iter().find(|c| c.name == section).map(|c| &c.fitted_value);
             }
             let value = line.starts_with("value =");
             let fitted = line.starts_with("fitted_on =");
@@ -276,17 +305,24 @@ mod tests {
     fn rewrite_changes_only_the_fitted_constants() {
         let constants = vec![FittedConstant {
             name: "cost.row.per_mb".to_string(),
-            before: "3ms".to_string(),
-            after: "4ms".to_string(),
+            original_value: "3ms".to_string(),
+            fitted_value: "4ms".to_string(),
         }];
         let profile = "p".to_string();
         let scenario = "s".to_string();
-        let rows = BTreeSet::from(["000: B".to_string()]);
-        let fitted = Fit { profile, scenario, constants, sets: Vec::new(), rows, trials: 3 };
+        let fitted_row_names = BTreeSet::from(["000: B".to_string()]);
+        let fitted = ProfileFit {
+            profile,
+            scenario,
+            constants,
+            setting_overrides: Vec::new(),
+            fitted_row_names,
+            trial_count: 3,
+        };
         let text = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"3ms\"\n\
                     fitted_on = [\n    \"000: A\",\n]\n[clock]\nvalue = \"0\"\n";
         let expected = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"4ms\"\n\
                         fitted_on = [\"000: B\"]\n[clock]\nvalue = \"0\"\n";
-        assert_eq!(fitted.rewritten(text), expected);
+        assert_eq!(fitted.rewrite_profile_text(text), expected);
     }
 }

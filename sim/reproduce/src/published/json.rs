@@ -4,26 +4,26 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::run::Reproduction;
+use super::run::ReproductionResult;
 use super::score::{ScoredRow, SimulatedValue};
 use super::sensitivity::Sensitivity;
 
 #[derive(Serialize)]
 struct ReproductionJson<'a> {
-    rows: Vec<RowJson<'a>>,
+    rows: Vec<ScoredRowJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    sensitivity: Option<Elasticities<'a>>,
+    sensitivity: Option<ElasticitiesJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct RowJson<'a> {
+struct ScoredRowJson<'a> {
     report: &'a str,
     document: &'a str,
     row: &'a str,
     claim: &'a str,
     document_value: &'a str,
     /// Null if the metric is missing from any seed.
-    simulated: Option<Simulated<'a>>,
+    simulated: Option<SimulatedValueJson<'a>>,
     p5: Option<f64>,
     p95: Option<f64>,
     /// ms, bytes, 1/s, ratio or count; empty if `simulated` is a setting or null.
@@ -38,20 +38,20 @@ struct RowJson<'a> {
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Simulated<'a> {
+enum SimulatedValueJson<'a> {
     Median(f64),
     Order(&'a [f64]),
     Setting(&'a str),
 }
 
 #[derive(Serialize)]
-struct Elasticities<'a> {
+struct ElasticitiesJson<'a> {
     seeds: String,
-    cells: Vec<Cell<'a>>,
+    cells: Vec<ElasticityCellJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct Cell<'a> {
+struct ElasticityCellJson<'a> {
     report: &'a str,
     document: &'a str,
     row: &'a str,
@@ -61,27 +61,27 @@ struct Cell<'a> {
 }
 
 /// Renders the output of `reproduce --format json`.
-pub fn json(result: &Reproduction<'_>) -> String {
+pub fn render_json(result: &ReproductionResult<'_>) -> String {
     let rows = &result.scores.rows;
-    kernel::json::line(&ReproductionJson {
-        rows: rows.iter().map(row).collect(),
-        sensitivity: result.sensitivity.as_ref().map(|found| elasticities(found, rows)),
+    kernel::json::to_json_line(&ReproductionJson {
+        rows: rows.iter().map(scored_row_json).collect(),
+        sensitivity: result.sensitivity.as_ref().map(|found| elasticities_json(found, rows)),
     })
 }
 
-fn row(scored: &ScoredRow) -> RowJson<'_> {
+fn scored_row_json(scored: &ScoredRow) -> ScoredRowJson<'_> {
     let (simulated, spread, unit) = match &scored.simulated {
         SimulatedValue::Spread(spread, unit) => {
-            (Some(Simulated::Median(spread.p50)), Some(spread), unit.as_str())
+            (Some(SimulatedValueJson::Median(spread.p50)), Some(spread), unit.as_str())
         }
         SimulatedValue::Medians(medians, unit) => {
-            (Some(Simulated::Order(medians)), None, unit.as_str())
+            (Some(SimulatedValueJson::Order(medians)), None, unit.as_str())
         }
-        SimulatedValue::Setting(value) => (Some(Simulated::Setting(value)), None, ""),
-        SimulatedValue::Missing(..) => (None, None, ""),
+        SimulatedValue::SettingValue(value) => (Some(SimulatedValueJson::Setting(value)), None, ""),
+        SimulatedValue::MissingInSomeSeeds(..) => (None, None, ""),
     };
     let row = &scored.row;
-    RowJson {
+    ScoredRowJson {
         report: &row.report,
         document: &row.document,
         row: &row.row,
@@ -91,19 +91,22 @@ fn row(scored: &ScoredRow) -> RowJson<'_> {
         p5: spread.map(|spread| spread.p5),
         p95: spread.map(|spread| spread.p95),
         unit,
-        provenance: row.provenance.word(),
-        role: row.role.word(),
-        constants: &scored.constants,
-        verdict: scored.verdict.word(),
+        provenance: row.provenance.keyword(),
+        role: row.role.keyword(),
+        constants: &scored.profile_constants,
+        verdict: scored.verdict.keyword(),
         note: &row.note,
     }
 }
 
-fn elasticities<'a>(sensitivity: &'a Sensitivity, rows: &'a [ScoredRow]) -> Elasticities<'a> {
+fn elasticities_json<'a>(
+    sensitivity: &'a Sensitivity,
+    rows: &'a [ScoredRow],
+) -> ElasticitiesJson<'a> {
     let mut cells = Vec::new();
     for scored in rows {
         for constant in &sensitivity.constants {
-            cells.push(Cell {
+            cells.push(ElasticityCellJson {
                 report: &scored.row.report,
                 document: &scored.row.document,
                 row: &scored.row.row,
@@ -114,5 +117,5 @@ fn elasticities<'a>(sensitivity: &'a Sensitivity, rows: &'a [ScoredRow]) -> Elas
         }
     }
     let Range { start, end } = sensitivity.seeds;
-    Elasticities { seeds: format!("{start}..{end}"), cells }
+    ElasticitiesJson { seeds: format!("{start}..{end}"), cells }
 }

@@ -8,26 +8,26 @@ use std::time::{Duration, Instant};
 use kernel::error::Error;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
-use report::interrupt::Interrupt;
+use report::interrupt::InterruptHandler;
 
-use super::fit::{Fit, fit};
-use super::score::Scores;
-use super::selection::{Scale, Selection};
-use super::sensitivity::{Sensitivity, sensitivity};
+use super::fit::{ProfileFit, fit_constants};
+use super::score::ClaimScores;
+use super::selection::{ClaimSelection, ScenarioScale};
+use super::sensitivity::{Sensitivity, measure_sensitivity};
 
 /// The configuration of a reproduction.
 #[derive(Debug)]
-pub struct Config {
+pub struct ReproductionConfig {
     /// A report name, or the name or path of a scenario. `None` selects all reports.
-    pub subject: Option<String>,
+    pub report_or_scenario: Option<String>,
     /// Whether to also measure how each row depends on each fitted constant or CPU cost.
-    pub sensitivity: bool,
+    pub measures_sensitivity: bool,
     /// Whether to run scaled-down scenarios at their reduced size instead of at full scale.
-    pub scaled: bool,
+    pub runs_scaled_down: bool,
     /// The scenario on which to refit the report's constants first.
-    pub fit_on: Option<String>,
+    pub fit_on_scenario: Option<String>,
     /// Where to write the profile with the fitted constants.
-    pub fitted_profile: Option<PathBuf>,
+    pub fitted_profile_path: Option<PathBuf>,
     /// The seeds. `None` runs each scenario's `claim_seeds`.
     pub seeds: Option<Range<u64>>,
     /// The number of worker processes.
@@ -35,15 +35,15 @@ pub struct Config {
 }
 
 /// The result of `reproduce`: the scored rows and the runs that they are based on.
-pub struct Reproduction<'a> {
-    pub(super) selection: Selection<'a>,
-    pub(super) scores: Scores,
-    pub(super) fit: Option<Fit>,
+pub struct ReproductionResult<'a> {
+    pub(super) selection: ClaimSelection<'a>,
+    pub(super) scores: ClaimScores,
+    pub(super) fit: Option<ProfileFit>,
     pub(super) sensitivity: Option<Sensitivity>,
     pub(super) elapsed: Duration,
 }
 
-impl Reproduction<'_> {
+impl ReproductionResult<'_> {
     /// Returns the worst exit code of all runs.
     pub fn exit_code(&self) -> i32 {
         self.scores.exit_code
@@ -51,44 +51,56 @@ impl Reproduction<'_> {
 }
 
 /// Runs the selected scenarios and scores their rows. Returns `None` if interrupted.
-pub fn run<'a>(
+pub fn run_reproduction<'a>(
     session: &'a Session,
-    config: &Config,
-    interrupt: &Interrupt,
-) -> Result<Option<Reproduction<'a>>, Error> {
-    let select = |scale| Selection::new(session, config.subject.as_deref(), scale);
-    let mut selection = select(if config.scaled { Scale::Model } else { Scale::Full })?;
+    config: &ReproductionConfig,
+    interrupt: &InterruptHandler,
+) -> Result<Option<ReproductionResult<'a>>, Error> {
+    let select = |scale| ClaimSelection::new(session, config.report_or_scenario.as_deref(), scale);
+    let mut selection =
+        select(if config.runs_scaled_down { ScenarioScale::Reduced } else { ScenarioScale::Full })?;
     let started = Instant::now();
     let jobs = config.jobs;
     let mut fitted = None;
-    if let Some(scenario) = &config.fit_on {
-        if let Some(path) = &config.fitted_profile {
+    if let Some(scenario) = &config.fit_on_scenario {
+        if let Some(path) = &config.fitted_profile_path {
             check_writable(path)?;
         }
-        let Some(new_fit) = fit(&select(Scale::Model)?, scenario, jobs, interrupt)? else {
+        let Some(new_fit) =
+            fit_constants(&select(ScenarioScale::Reduced)?, scenario, jobs, interrupt)?
+        else {
             return Ok(None);
         };
         new_fit.apply(&mut selection);
-        if let Some(path) = &config.fitted_profile {
+        if let Some(path) = &config.fitted_profile_path {
             new_fit.write_profile(session, path)?;
         }
         fitted = Some(new_fit);
     }
     let seeds = |scenario: &Scenario| config.seeds.clone().unwrap_or(0..scenario.claims.seeds);
-    let Some(mut scores) = selection.run(&seeds, jobs, interrupt)? else { return Ok(None) };
+    let Some(mut scores) = selection.run_and_score(&seeds, jobs, interrupt)? else {
+        return Ok(None);
+    };
     if let Some(fitted) = &fitted {
-        fitted.reassign_roles(&mut scores.rows);
+        fitted.reassign_row_roles(&mut scores.rows);
     }
     let mut elasticities = None;
-    if config.sensitivity {
+    if config.measures_sensitivity {
         let seeds = config.seeds.clone().unwrap_or(0..u64::MAX);
-        elasticities = sensitivity(&select(Scale::Model)?, &scores, seeds, jobs, interrupt)?;
+        elasticities =
+            measure_sensitivity(&select(ScenarioScale::Reduced)?, &scores, seeds, jobs, interrupt)?;
         if elasticities.is_none() {
             return Ok(None);
         }
     }
     let elapsed = started.elapsed();
-    Ok(Some(Reproduction { selection, scores, fit: fitted, sensitivity: elasticities, elapsed }))
+    Ok(Some(ReproductionResult {
+        selection,
+        scores,
+        fit: fitted,
+        sensitivity: elasticities,
+        elapsed,
+    }))
 }
 
 /// Validates the output path before fitting, which takes minutes.

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::accept::{Spread, Verdict, in_order, judged};
-use kernel::claims::audit::rests_on;
-use kernel::claims::figure::{Figure, Printed};
-use kernel::claims::{Row, Simulated};
+use kernel::claims::accept::{Spread, Verdict, compare_with_published, in_order};
+use kernel::claims::audit::row_dependencies;
+use kernel::claims::figure::{PrintedFigure, PublishedValue};
+use kernel::claims::{ClaimRow, SimulatedQuantity};
 use kernel::error::Error;
 use kernel::run::POLL_OVERHEAD_MAX_PPM;
 use kernel::scenario::Scenario;
-use kernel::sweep::batch::{MetricValues, Runs};
+use kernel::sweep::batch::{MetricValues, ScenarioRuns};
 
-pub(crate) type RunsByScenario = BTreeMap<String, Arc<Runs>>;
+pub(crate) type RunsByScenario = BTreeMap<String, Arc<ScenarioRuns>>;
 
 /// Scored rows and the runs that they are based on.
-pub(crate) struct Scores {
-    pub batch: RunsByScenario,
+pub(crate) struct ClaimScores {
+    pub runs_by_scenario: RunsByScenario,
     /// The rows, in the order in which they appear in their reports.
     pub rows: Vec<ScoredRow>,
     /// The worst exit code of all runs.
@@ -32,60 +32,65 @@ pub(crate) enum SimulatedValue {
     /// The medians of the metrics whose order is claimed, and their unit.
     Medians(Vec<f64>, String),
     /// The effective value of a setting.
-    Setting(String),
+    SettingValue(String),
     /// The metric is missing from some seeds. Holds the number of seeds that have it, and the
     /// number that ran.
-    Missing(usize, usize),
+    MissingInSomeSeeds(usize, usize),
 }
 
 /// A row of a report with its simulated value and verdict.
 pub(crate) struct ScoredRow {
     /// The scenario that claims the row.
     pub scenario: Arc<Scenario>,
-    pub row: Row,
+    pub row: ClaimRow,
     pub simulated: SimulatedValue,
     pub verdict: Verdict,
     /// The profile constants on which the row depends.
-    pub constants: Vec<String>,
+    pub profile_constants: Vec<String>,
 }
 
 impl ScoredRow {
     /// Scores a row using the runs of its scenario and of any other scenarios that it refers to.
     pub fn new(
         scenario: &Arc<Scenario>,
-        row: &Row,
+        row: &ClaimRow,
         batch: &RunsByScenario,
         seeds: &Range<u64>,
     ) -> Result<ScoredRow, Error> {
-        let (simulated, mut verdict) = score(scenario, row, batch, seeds)?;
+        let (simulated, mut verdict) = score_row(scenario, row, batch, seeds)?;
         if batch
             .get(&scenario.name)
-            .is_some_and(|runs| poll_overhead_ppm(runs) > POLL_OVERHEAD_MAX_PPM)
+            .is_some_and(|runs| max_poll_overhead_ppm(runs) > POLL_OVERHEAD_MAX_PPM)
         {
             verdict = Verdict::Nothing;
         }
-        let charged = batch.get(&scenario.name).map(|runs| runs.charged()).unwrap_or_default();
-        let constants = rests_on(scenario, row, &charged).into_iter().map(|c| c.name.clone());
+        let charged =
+            batch.get(&scenario.name).map(|runs| runs.charged_work_kinds()).unwrap_or_default();
+        let constants =
+            row_dependencies(scenario, row, &charged).into_iter().map(|c| c.name.clone());
         let scenario = scenario.clone();
         let row = row.clone();
-        let constants = constants.collect();
-        Ok(ScoredRow { scenario, row, simulated, verdict, constants })
+        let profile_constants = constants.collect();
+        Ok(ScoredRow { scenario, row, simulated, verdict, profile_constants })
     }
 
     /// Formats the simulated value and its p5..p95 interval like the published figure.
-    pub fn formatted(&self) -> (String, String) {
+    pub fn format_value_and_interval(&self) -> (String, String) {
         match (&self.simulated, &self.row.simulated) {
-            (SimulatedValue::Spread(spread, _), Simulated::Measure(_, printed)) => {
-                let show = |value| printed.model().show(value);
+            (SimulatedValue::Spread(spread, _), SimulatedQuantity::Measure(_, printed)) => {
+                let show = |value| printed.reference_figure().show(value);
                 (show(spread.p50), format!("{}..{}", show(spread.p5), show(spread.p95)))
             }
-            (SimulatedValue::Medians(medians, _), Simulated::Order(_, Printed::Order(figures))) => {
-                let show = |(f, m): (&Figure, &f64)| f.show(*m);
+            (
+                SimulatedValue::Medians(medians, _),
+                SimulatedQuantity::Order(_, PublishedValue::Order(figures)),
+            ) => {
+                let show = |(f, m): (&PrintedFigure, &f64)| f.show(*m);
                 let total: Vec<String> = figures.iter().zip(medians).map(show).collect();
                 (total.join(" -> "), "-".to_string())
             }
-            (SimulatedValue::Setting(value), _) => (value.clone(), "-".to_string()),
-            (SimulatedValue::Missing(present, total), _) => {
+            (SimulatedValue::SettingValue(value), _) => (value.clone(), "-".to_string()),
+            (SimulatedValue::MissingInSomeSeeds(present, total), _) => {
                 (format!("in {present} of {total} seeds"), "-".to_string())
             }
             _ => ("-".to_string(), "-".to_string()),
@@ -94,7 +99,7 @@ impl ScoredRow {
 
     /// Returns the row as one number: its median or, for an order, the last median divided by the
     /// first.
-    pub fn number(&self) -> Option<f64> {
+    pub fn scalar_value(&self) -> Option<f64> {
         match &self.simulated {
             SimulatedValue::Spread(spread, _) => Some(spread.p50),
             SimulatedValue::Medians(medians, _) => Some(medians.last()? / medians.first()?),
@@ -105,7 +110,7 @@ impl ScoredRow {
 
 /// Returns the largest fraction of virtual time that any run spent on task polls, in parts per
 /// million.
-pub(super) fn poll_overhead_ppm(runs: &Runs) -> u64 {
+pub(super) fn max_poll_overhead_ppm(runs: &ScenarioRuns) -> u64 {
     runs.results
         .values()
         .map(|run| kernel::run::poll_overhead_ppm(run.polls, run.virtual_ns))
@@ -113,17 +118,17 @@ pub(super) fn poll_overhead_ppm(runs: &Runs) -> u64 {
         .unwrap_or_default()
 }
 
-fn score(
+fn score_row(
     scenario: &Scenario,
-    row: &Row,
+    row: &ClaimRow,
     batch: &RunsByScenario,
     seeds: &Range<u64>,
 ) -> Result<(SimulatedValue, Verdict), Error> {
-    let measured = |source: &str, name: &str, figure: &Figure| {
+    let measured = |source: &str, name: &str, figure: &PrintedFigure| {
         let runs = batch.get(source).cloned().unwrap_or_default();
-        let measured = runs.metric(name, seeds);
+        let measured = runs.metric_values(name, seeds);
         if let MetricValues::Complete(_, unit) = &measured
-            && !figure.dimension.fits(unit)
+            && !figure.dimension.matches_unit(unit)
         {
             let place = &row.place;
             let value = &row.value;
@@ -131,35 +136,41 @@ fn score(
                 "{place}: claim.value: `{value}` does not match the unit of `{name}`, which \
                  is {unit}"
             );
-            return Err(Error::data(text));
+            return Err(Error::invalid_data(text));
         }
         Ok(measured)
     };
     match &row.simulated {
-        Simulated::Setting(key) => {
+        SimulatedQuantity::Setting(key) => {
             let value = scenario.effective.iter().find(|e| e.key == *key).map(|e| e.value.clone());
-            Ok((SimulatedValue::Setting(value.unwrap_or_default()), Verdict::Nothing))
+            Ok((SimulatedValue::SettingValue(value.unwrap_or_default()), Verdict::Nothing))
         }
-        Simulated::Measure(name, printed) => {
-            match measured(&scenario.name, name, printed.model())? {
+        SimulatedQuantity::Measure(name, printed) => {
+            match measured(&scenario.name, name, printed.reference_figure())? {
                 MetricValues::Partial(present, total) => {
-                    Ok((SimulatedValue::Missing(present, total), Verdict::Nothing))
+                    Ok((SimulatedValue::MissingInSomeSeeds(present, total), Verdict::Nothing))
                 }
                 MetricValues::Complete(spread, unit) => {
                     let scale = if row.sized { scenario.head.scale as f64 } else { 1.0 };
                     let spread = spread.times(scale);
-                    Ok((SimulatedValue::Spread(spread, unit), judged(printed, &spread)))
+                    Ok((
+                        SimulatedValue::Spread(spread, unit),
+                        compare_with_published(printed, &spread),
+                    ))
                 }
             }
         }
-        Simulated::Order(source, printed) => {
+        SimulatedQuantity::Order(source, printed) => {
             let mut spreads = Vec::new();
             let mut order_unit = String::new();
             for (other, name) in source {
                 let other = other.as_deref().unwrap_or(&scenario.name);
-                match measured(other, name, printed.model())? {
+                match measured(other, name, printed.reference_figure())? {
                     MetricValues::Partial(present, total) => {
-                        return Ok((SimulatedValue::Missing(present, total), Verdict::Nothing));
+                        return Ok((
+                            SimulatedValue::MissingInSomeSeeds(present, total),
+                            Verdict::Nothing,
+                        ));
                     }
                     MetricValues::Complete(spread, unit) => {
                         spreads.push(spread);
@@ -167,10 +178,10 @@ fn score(
                     }
                 }
             }
-            let Printed::Order(figures) = printed else {
+            let PublishedValue::Order(figures) = printed else {
                 unreachable!("the value of an order is parsed as an order")
             };
-            let printed: Vec<f64> = figures.iter().map(Figure::value).collect();
+            let printed: Vec<f64> = figures.iter().map(PrintedFigure::value).collect();
             let verdict = in_order(&printed, &spreads);
             let medians = spreads.iter().map(|spread| spread.p50).collect();
             Ok((SimulatedValue::Medians(medians, order_unit), verdict))

@@ -5,89 +5,89 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kernel::claims::audit::{Siblings, audit, siblings};
-use kernel::claims::layout::named;
-use kernel::claims::{Row, Simulated};
-use kernel::error::{Error, join, worst};
+use kernel::claims::layout::placeholder_names;
+use kernel::claims::{ClaimRow, SimulatedQuantity};
+use kernel::error::{Error, join_problems, worst_exit_code};
 use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known};
-use kernel::sweep::batch::{BatchEntry, Runs};
-use report::interrupt::Interrupt;
+use kernel::session::{Session, require_known_name};
+use kernel::sweep::batch::{BatchEntry, ScenarioRuns};
+use report::interrupt::InterruptHandler;
 
-use super::score::{RunsByScenario, ScoredRow, Scores};
+use super::score::{ClaimScores, RunsByScenario, ScoredRow};
 use crate::batch::run_batch;
 
 /// The size at which a scaled-down scenario runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scale {
+pub(crate) enum ScenarioScale {
     /// The size of the real system.
     Full,
     /// The reduced size given in the scenario file.
-    Model,
+    Reduced,
 }
 
 /// All scenarios, with their claims validated, and the selected rows.
-pub(crate) struct Selection<'a> {
+pub(crate) struct ClaimSelection<'a> {
     pub session: &'a Session,
     /// Every scenario in the library, plus any that was given by path.
-    pub all: Vec<Arc<Scenario>>,
+    pub all_scenarios: Vec<Arc<Scenario>>,
     /// Maps the name of a scenario that was given by path to that path.
-    paths: BTreeMap<String, String>,
+    scenario_paths: BTreeMap<String, String>,
     /// Overridden settings, by scenario.
-    pub sets: BTreeMap<String, Vec<(String, String)>>,
+    pub setting_overrides: BTreeMap<String, Vec<(String, String)>>,
     /// The selected rows, in the order of their reports.
-    pub rows: Vec<(Arc<Scenario>, Row)>,
+    pub rows: Vec<(Arc<Scenario>, ClaimRow)>,
     /// Existing runs (without overridden settings) that the caller supplies for reuse.
-    pub finished: RunsByScenario,
+    pub reusable_runs: RunsByScenario,
 }
 
-impl Selection<'_> {
+impl ClaimSelection<'_> {
     /// Loads every scenario, validates all claims, and selects the rows of a report or of a
     /// scenario.
     pub fn new<'a>(
         session: &'a Session,
         subject: Option<&str>,
-        scale: Scale,
-    ) -> Result<Selection<'a>, Error> {
+        scale: ScenarioScale,
+    ) -> Result<ClaimSelection<'a>, Error> {
         let names = session.library.scenario_names();
-        let mut all = Vec::new();
-        let mut sets = BTreeMap::new();
+        let mut all_scenarios = Vec::new();
+        let mut setting_overrides = BTreeMap::new();
         let mut load = |name_or_path: &str| {
-            let scenario = session.scenario(name_or_path, &[])?;
-            if scale == Scale::Model || scenario.head.scale == 1 {
+            let scenario = session.load_scenario(name_or_path, &[])?;
+            if scale == ScenarioScale::Reduced || scenario.head.scale == 1 {
                 return Ok::<_, Error>(scenario);
             }
             let full = vec![("scale".to_string(), "1".to_string())];
-            let scenario = session.scenario(name_or_path, &full)?;
-            sets.insert(scenario.name.clone(), full);
+            let scenario = session.load_scenario(name_or_path, &full)?;
+            setting_overrides.insert(scenario.name.clone(), full);
             Ok(scenario)
         };
         for name in &names {
-            all.push(load(name)?);
+            all_scenarios.push(load(name)?);
         }
-        let mut paths = BTreeMap::new();
+        let mut scenario_paths = BTreeMap::new();
         if let Some(path) = subject.filter(|subject| host::text::is_toml(subject)) {
             let scenario = load(path)?;
-            all.retain(|s| s.name != scenario.name);
-            paths.insert(scenario.name.clone(), path.to_string());
-            all.push(scenario);
+            all_scenarios.retain(|s| s.name != scenario.name);
+            scenario_paths.insert(scenario.name.clone(), path.to_string());
+            all_scenarios.push(scenario);
         }
-        let reports = session.library.document_names();
-        let problems = audit(&all, &reports);
+        let reports = session.library.report_names();
+        let problems = audit(&all_scenarios, &reports);
         if !problems.is_empty() {
-            return Err(Error::data(join(&problems)));
+            return Err(Error::invalid_data(join_problems(&problems)));
         }
         let subject = subject.map(|subject| session.registry.report(subject).0);
-        let wanted =
-            subject.map(|subject| paths.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0));
-        if let Some(selected) = wanted.filter(|_| paths.is_empty()) {
+        let wanted = subject
+            .map(|subject| scenario_paths.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0));
+        if let Some(selected) = wanted.filter(|_| scenario_paths.is_empty()) {
             let candidates = reports.iter().chain(&names).map(String::as_str);
-            require_known(selected, candidates, "unknown report or scenario")?;
+            require_known_name(selected, candidates, "unknown report or scenario")?;
         }
-        let is_wanted = |s: &Scenario, row: &Row| {
+        let is_wanted = |s: &Scenario, row: &ClaimRow| {
             wanted.is_none_or(|selected| row.report == selected || s.name == selected)
         };
         let mut rows = Vec::new();
-        for scenario in &all {
+        for scenario in &all_scenarios {
             let claimed = scenario.claims.rows.iter().filter(|row| is_wanted(scenario, row));
             rows.extend(claimed.map(|row| (scenario.clone(), row.clone())));
         }
@@ -97,23 +97,30 @@ impl Selection<'_> {
         }
         let mut row_order: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in &reports {
-            let (_, text) = session.library.document(name)?;
-            row_order.insert(name.clone(), named(&text).map(str::to_string).collect());
+            let (_, text) = session.library.report_layout_text(name)?;
+            row_order.insert(name.clone(), placeholder_names(&text).map(str::to_string).collect());
         }
         rows.sort_by_cached_key(|(_, row)| {
             let position =
                 row_order.get(&row.report).and_then(|p| p.iter().position(|r| *r == row.row));
             (row.document.clone(), position.unwrap_or(usize::MAX))
         });
-        Ok(Selection { session, all, paths, sets, rows, finished: RunsByScenario::new() })
+        Ok(ClaimSelection {
+            session,
+            all_scenarios,
+            scenario_paths,
+            setting_overrides,
+            rows,
+            reusable_runs: RunsByScenario::new(),
+        })
     }
 
     /// The scenarios that the rows need, by name.
-    pub fn scenarios(&self) -> BTreeMap<String, &Arc<Scenario>> {
+    pub fn required_scenarios(&self) -> BTreeMap<String, &Arc<Scenario>> {
         let mut names = BTreeSet::new();
         for (scenario, row) in &self.rows {
             match &row.simulated {
-                Simulated::Order(operands, _) => {
+                SimulatedQuantity::Order(operands, _) => {
                     let name = |(s, _): &(Option<String>, String)| s.clone();
                     names.extend(operands.iter().map(|o| name(o).unwrap_or(scenario.name.clone())));
                 }
@@ -124,7 +131,7 @@ impl Selection<'_> {
         }
         let find = |name: String| {
             let scenario = self
-                .all
+                .all_scenarios
                 .iter()
                 .find(|s| s.name == name)
                 .expect("the audit checked that the scenario exists");
@@ -135,59 +142,66 @@ impl Selection<'_> {
 
     /// Returns the name or path to load a scenario with.
     pub fn name_or_path<'a>(&'a self, name: &'a str) -> &'a str {
-        self.paths.get(name).map_or(name, String::as_str)
+        self.scenario_paths.get(name).map_or(name, String::as_str)
     }
 
     /// Runs the scenarios and scores the rows. A scenario that is referred to by rows of other
     /// scenarios runs as many seeds as any of them needs. Returns `None` if interrupted.
-    pub fn run(
+    pub fn run_and_score(
         &self,
         seeds: &dyn Fn(&Scenario) -> Range<u64>,
         jobs: usize,
-        interrupt: &Interrupt,
-    ) -> Result<Option<Scores>, Error> {
-        let scenarios = self.scenarios();
+        interrupt: &InterruptHandler,
+    ) -> Result<Option<ClaimScores>, Error> {
+        let scenarios = self.required_scenarios();
         let mut orders = Vec::new();
         let mut reused = Vec::new();
         for (name, scenario) in &scenarios {
             let referring_rows = self.rows.iter().filter(|(s, row)| {
-                let Simulated::Order(operands, _) = &row.simulated else { return s.name == *name };
+                let SimulatedQuantity::Order(operands, _) = &row.simulated else {
+                    return s.name == *name;
+                };
                 s.name == *name || operands.iter().any(|(other, _)| other.as_ref() == Some(name))
             });
             let ends = referring_rows.map(|(s, _)| seeds(s).end);
             let range = seeds(scenario).start..ends.max().unwrap_or_default();
-            let sets = self.sets.get(name).cloned().unwrap_or_default();
+            let sets = self.setting_overrides.get(name).cloned().unwrap_or_default();
             let order = BatchEntry::new(self.session, self.name_or_path(name), sets, range)?;
-            match self.reuse(name, &order) {
+            match self.find_reusable_runs(name, &order) {
                 Some(runs) => reused.push((order, runs)),
                 None => orders.push(order),
             }
         }
-        let name = if self.paths.is_empty() { "reproduce" } else { "reproduce a file" };
+        let name = if self.scenario_paths.is_empty() { "reproduce" } else { "reproduce a file" };
         let Some(all) = run_batch(self.session, name, &orders, jobs, interrupt)? else {
             return Ok(None);
         };
-        let all: Vec<(BatchEntry, Runs)> = orders.into_iter().zip(all).chain(reused).collect();
-        let exit_code = worst(all.iter().map(|(o, runs)| runs.tally.exit_code(&o.scenario)));
-        let batch: RunsByScenario =
+        let all: Vec<(BatchEntry, ScenarioRuns)> =
+            orders.into_iter().zip(all).chain(reused).collect();
+        let exit_code =
+            worst_exit_code(all.iter().map(|(o, runs)| runs.tally.exit_code(&o.scenario)));
+        let runs_by_scenario: RunsByScenario =
             all.into_iter().map(|(o, runs)| (o.scenario.name.clone(), Arc::new(runs))).collect();
         let mut rows = Vec::new();
         for (scenario, row) in &self.rows {
-            rows.push(ScoredRow::new(scenario, row, &batch, &seeds(scenario))?);
+            rows.push(ScoredRow::new(scenario, row, &runs_by_scenario, &seeds(scenario))?);
         }
-        Ok(Some(Scores { batch, rows, exit_code }))
+        Ok(Some(ClaimScores { runs_by_scenario, rows, exit_code }))
     }
 
-    /// Returns the runs for `order` if `finished` already has all of them for the scenario `name`.
-    fn reuse(&self, name: &str, order: &BatchEntry) -> Option<Runs> {
-        self.finished.get(name).filter(|_| order.sets.is_empty())?.subset(order.seeds.clone())
+    /// Returns the runs for `order` if `reusable_runs` already has all of them for the scenario `name`.
+    fn find_reusable_runs(&self, name: &str, order: &BatchEntry) -> Option<ScenarioRuns> {
+        self.reusable_runs
+            .get(name)
+            .filter(|_| order.overrides.is_empty())?
+            .subset(order.seeds.clone())
     }
 
     /// Returns the pairs of sibling scenarios (such as a failure and its fix) that include a
     /// scenario of the selected rows.
-    pub fn siblings(&self) -> Vec<Siblings<'_>> {
+    pub fn sibling_pairs(&self) -> Vec<Siblings<'_>> {
         let names: BTreeSet<&str> = self.rows.iter().map(|(s, _)| s.name.as_str()).collect();
-        let mut pairs = siblings(&self.all);
+        let mut pairs = siblings(&self.all_scenarios);
         pairs.retain(|p| {
             names.contains(p.ill.name.as_str()) || names.contains(p.other.name.as_str())
         });

@@ -9,24 +9,24 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::accept::{elasticity, scaled};
-use kernel::claims::audit::uncertain;
+use kernel::claims::accept::{elasticity, scale_constant};
+use kernel::claims::audit::uncertain_constants;
 use kernel::error::Error;
 use kernel::sweep::batch::BatchEntry;
-use report::interrupt::Interrupt;
+use report::interrupt::InterruptHandler;
 
-use super::score::{RunsByScenario, ScoredRow, Scores};
-use super::selection::Selection;
+use super::score::{ClaimScores, RunsByScenario, ScoredRow};
+use super::selection::ClaimSelection;
 use crate::batch::run_batch;
 
 /// The maximum number of seeds for each perturbation.
-const SEEDS: u64 = 4;
+const PERTURBATION_SEEDS_MAX: u64 = 4;
 /// The two perturbed values of a constant, in percent.
-const STEPS: [u64; 2] = [80, 120];
+const PERTURBATION_PERCENTS: [u64; 2] = [80, 120];
 
 /// Identifies a constant by its profile and name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ConstantId {
+pub(super) struct ProfileConstantId {
     pub profile: String,
     pub name: String,
 }
@@ -35,50 +35,53 @@ pub(super) struct ConstantId {
 pub(super) struct Sensitivity {
     pub seeds: Range<u64>,
     /// The perturbed constants, sorted.
-    pub constants: Vec<ConstantId>,
-    cells: BTreeMap<(ConstantId, String), f64>,
+    pub constants: Vec<ProfileConstantId>,
+    elasticities: BTreeMap<(ProfileConstantId, String), f64>,
 }
 
 impl Sensitivity {
     /// Returns the row's elasticity with respect to `constant`, or `None` if the row has no numeric
     /// value.
-    pub fn elasticity(&self, constant: &ConstantId, scored: &ScoredRow) -> Option<f64> {
-        self.cells.get(&(constant.clone(), scored.row.name())).copied()
+    pub fn elasticity(&self, constant: &ProfileConstantId, scored: &ScoredRow) -> Option<f64> {
+        self.elasticities.get(&(constant.clone(), scored.row.name())).copied()
     }
 }
 
 /// A scenario with one constant changed.
 struct Perturbation {
-    constant: ConstantId,
+    constant: ProfileConstantId,
     scenario: String,
-    /// The index into [`STEPS`].
-    side: usize,
+    /// The index into [`PERTURBATION_PERCENTS`].
+    percent_index: usize,
     factor: f64,
 }
 
 /// Runs every scenario of `model` with each constant perturbed. Returns `None` if interrupted.
-pub(super) fn sensitivity(
-    model: &Selection<'_>,
-    baseline: &Scores,
+pub(super) fn measure_sensitivity(
+    model: &ClaimSelection<'_>,
+    baseline: &ClaimScores,
     seeds: Range<u64>,
     jobs: usize,
-    interrupt: &Interrupt,
+    interrupt: &InterruptHandler,
 ) -> Result<Option<Sensitivity>, Error> {
-    let seeds = seeds.start..seeds.end.min(seeds.start.saturating_add(SEEDS));
-    let Scores { batch, rows, .. } = baseline;
+    let seeds = seeds.start..seeds.end.min(seeds.start.saturating_add(PERTURBATION_SEEDS_MAX));
+    let ClaimScores { runs_by_scenario, rows, .. } = baseline;
     let session = model.session;
     let mut steps = Vec::new();
     let mut orders = Vec::new();
     let mut constants = Vec::new();
-    for (name, scenario) in &model.scenarios() {
-        let charged = batch.get(name).map(|runs| runs.charged()).unwrap_or_default();
-        for constant in uncertain(scenario, &charged) {
-            let id = ConstantId {
+    for (name, scenario) in &model.required_scenarios() {
+        let charged =
+            runs_by_scenario.get(name).map(|runs| runs.charged_work_kinds()).unwrap_or_default();
+        for constant in uncertain_constants(scenario, &charged) {
+            let id = ProfileConstantId {
                 profile: scenario.head.profile.0.clone(),
                 name: constant.name.clone(),
             };
-            for (side, percent) in STEPS.into_iter().enumerate() {
-                let Some((value, factor)) = scaled(&constant.value, percent) else { continue };
+            for (percent_index, percent) in PERTURBATION_PERCENTS.into_iter().enumerate() {
+                let Some((value, factor)) = scale_constant(&constant.value, percent) else {
+                    continue;
+                };
                 let key = format!("profile.{}.value", constant.name);
                 match BatchEntry::new(
                     session,
@@ -91,11 +94,13 @@ pub(super) fn sensitivity(
                         steps.push(Perturbation {
                             constant: id.clone(),
                             scenario: name.clone(),
-                            side,
+                            percent_index,
                             factor,
                         });
                     }
-                    Err(error) => session.note(&format!("skipped a perturbation: {error}\n")),
+                    Err(error) => {
+                        session.emit_diagnostic(&format!("skipped a perturbation: {error}\n"))
+                    }
                 }
             }
             if !constants.contains(&id) {
@@ -107,33 +112,33 @@ pub(super) fn sensitivity(
         return Ok(None);
     };
     constants.sort();
-    let mut changed: BTreeMap<(ConstantId, usize), (RunsByScenario, f64)> = BTreeMap::new();
+    let mut changed: BTreeMap<(ProfileConstantId, usize), (RunsByScenario, f64)> = BTreeMap::new();
     for (step, runs) in steps.into_iter().zip(runs) {
-        let slot = changed.entry((step.constant, step.side)).or_default();
+        let slot = changed.entry((step.constant, step.percent_index)).or_default();
         slot.0.insert(step.scenario, Arc::new(runs));
         slot.1 = step.factor;
     }
     // Scenarios that do not use a constant keep their baseline runs.
-    for (name, runs) in batch {
+    for (name, runs) in runs_by_scenario {
         for (changed, _) in changed.values_mut() {
             changed.entry(name.clone()).or_insert_with(|| runs.clone());
         }
     }
-    let mut cells = BTreeMap::new();
+    let mut elasticities = BTreeMap::new();
     for constant in &constants {
         for scored in rows {
             let side = |side: usize| -> Option<(f64, f64)> {
                 let (batch, factor) = changed.get(&(constant.clone(), side))?;
                 let perturbed =
                     ScoredRow::new(&scored.scenario, &scored.row, batch, &seeds).ok()?;
-                Some((perturbed.number()?, *factor))
+                Some((perturbed.scalar_value()?, *factor))
             };
             if let (Some(less), Some(more)) = (side(0), side(1))
                 && let Some(e) = elasticity((less.0, more.0), (less.1, more.1))
             {
-                cells.insert((constant.clone(), scored.row.name()), e);
+                elasticities.insert((constant.clone(), scored.row.name()), e);
             }
         }
     }
-    Ok(Some(Sensitivity { seeds, constants, cells }))
+    Ok(Some(Sensitivity { seeds, constants, elasticities }))
 }

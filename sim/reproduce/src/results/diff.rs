@@ -4,11 +4,11 @@ use similar::ChangeTag;
 use similar::algorithms::{Capture, Replace, myers};
 
 /// The number of unchanged lines to show on each side of a change.
-const CONTEXT: usize = 2;
+const DIFF_CONTEXT_LINES: usize = 2;
 
 /// Marks the lines only in `before` with `-`, and those only in `after` with `+`. Returns `None` if the texts are
 /// equal.
-pub(super) fn diff(before: &str, after: &str) -> Option<String> {
+pub(super) fn diff_lines(before: &str, after: &str) -> Option<String> {
     if before == after {
         return None;
     }
@@ -28,12 +28,13 @@ pub(super) fn diff(before: &str, after: &str) -> Option<String> {
             marked.push((mark, change.value()));
         }
     }
-    Some(with_context(&marked))
+    Some(render_diff_with_context(&marked))
 }
 
-fn with_context(marked: &[(char, &str)]) -> String {
+fn render_diff_with_context(marked: &[(char, &str)]) -> String {
     let near = |at: usize| {
-        let window = &marked[at.saturating_sub(CONTEXT)..(at + CONTEXT + 1).min(marked.len())];
+        let window = &marked[at.saturating_sub(DIFF_CONTEXT_LINES)
+            ..(at + DIFF_CONTEXT_LINES + 1).min(marked.len())];
         window.iter().any(|(mark, _)| *mark != ' ')
     };
     let mut out = String::new();
@@ -60,11 +61,11 @@ mod tests {
 
     #[test]
     fn diff_shows_only_changes_and_their_context() {
-        assert_eq!(diff("a\nb\n", "a\nb\n"), None);
-        let text = diff("1\n2\n3\n4\n5\n6\n", "1\n2\n3\n4\nfive\n6\n").unwrap();
+        assert_eq!(diff_lines("a\nb\n", "a\nb\n"), None);
+        let text = diff_lines("1\n2\n3\n4\n5\n6\n", "1\n2\n3\n4\nfive\n6\n").unwrap();
         assert_eq!(text, "  ..\n  3\n  4\n- 5\n+ five\n  6\n");
-        assert_eq!(diff("a\nb\n", "c\nd\n").unwrap(), "- a\n- b\n+ c\n+ d\n");
-        assert_eq!(diff("", "a\n").unwrap(), "+ a\n");
-        assert!(diff("a\n", "a").unwrap().contains("line endings differ"));
+        assert_eq!(diff_lines("a\nb\n", "c\nd\n").unwrap(), "- a\n- b\n+ c\n+ d\n");
+        assert_eq!(diff_lines("", "a\n").unwrap(), "+ a\n");
+        assert!(diff_lines("a\n", "a").unwrap().contains("line endings differ"));
     }
 }

@@ -8,11 +8,11 @@ use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::session::Session;
 
-use super::diff::diff;
+use super::diff::diff_lines;
 
 /// A file that was not up to date. Its name is relative to `results/`.
 #[derive(Debug)]
-pub enum Change<'a> {
+pub enum ResultFileChange<'a> {
     /// The file was rewritten.
     Written {
         /// The file's name.
@@ -30,20 +30,20 @@ pub enum Change<'a> {
         /// The file's name.
         file: &'a str,
         /// The hash of the current inputs.
-        inputs: &'a str,
+        inputs_hash: &'a str,
         /// How to regenerate the page.
-        hint: &'a str,
+        regenerate_hint: &'a str,
     },
 }
 
-impl fmt::Display for Change<'_> {
+impl fmt::Display for ResultFileChange<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Change::Written { file } => write!(f, "results/{file} written"),
-            Change::Differs { file, diff } => {
+            ResultFileChange::Written { file } => write!(f, "results/{file} written"),
+            ResultFileChange::Differs { file, diff } => {
                 write!(f, "results/{file} differs (- committed, + generated)\n{diff}")
             }
-            Change::Stale { file, inputs, hint } => {
+            ResultFileChange::Stale { file, inputs_hash: inputs, regenerate_hint: hint } => {
                 write!(f, "results/{file} is out of date (its inputs now hash to {inputs}); {hint}")
             }
         }
@@ -54,62 +54,65 @@ impl fmt::Display for Change<'_> {
 pub(super) struct ResultsDir<'a> {
     pub path: PathBuf,
     /// Whether to only compare files instead of writing them.
-    pub check: bool,
+    pub is_check_only: bool,
     /// How many files were not up to date.
-    pub differing: usize,
-    observer: &'a mut dyn FnMut(Change<'_>),
+    pub outdated_file_count: usize,
+    on_change: &'a mut dyn FnMut(ResultFileChange<'_>),
 }
 
 impl<'a> ResultsDir<'a> {
     pub fn open(
         session: &Session,
-        check: bool,
-        observer: &'a mut dyn FnMut(Change<'_>),
+        is_check_only: bool,
+        on_change: &'a mut dyn FnMut(ResultFileChange<'_>),
     ) -> Result<ResultsDir<'a>, Error> {
-        let path = locate(session)?;
-        create(&path)?;
-        Ok(ResultsDir { path, check, differing: 0, observer })
+        let path = locate_results_dir(session)?;
+        create_directory(&path)?;
+        Ok(ResultsDir { path, is_check_only, outdated_file_count: 0, on_change })
     }
 
     /// Writes a generated file or, with `check`, compares it with the existing one.
-    pub fn put(&mut self, file: &str, text: &str) -> Result<(), Error> {
+    pub fn write_or_compare(&mut self, file: &str, text: &str) -> Result<(), Error> {
         let path = self.path.join(file);
         let before = match fs::read_to_string(&path) {
             Ok(before) => before,
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(Error::io(&path, &error)),
         };
-        let Some(diff) = diff(&before, text) else { return Ok(()) };
-        if self.check {
-            self.record(Change::Differs { file, diff: &diff });
+        let Some(diff) = diff_lines(&before, text) else { return Ok(()) };
+        if self.is_check_only {
+            self.record_change(ResultFileChange::Differs { file, diff: &diff });
         } else {
             write_atomically(&path, text)?;
-            self.record(Change::Written { file });
+            self.record_change(ResultFileChange::Written { file });
         }
         Ok(())
     }
 
     /// Counts a change and passes it to the observer.
-    pub fn record(&mut self, change: Change<'_>) {
-        self.differing += 1;
-        (self.observer)(change);
+    pub fn record_change(&mut self, change: ResultFileChange<'_>) {
+        self.outdated_file_count += 1;
+        (self.on_change)(change);
     }
 }
 
 /// Returns the path of the project's `results/` directory.
-pub(super) fn locate(session: &Session) -> Result<PathBuf, Error> {
+pub(super) fn locate_results_dir(session: &Session) -> Result<PathBuf, Error> {
     session
         .library
-        .results()
+        .results_dir()
         .ok_or_else(|| Error::usage("update-results must be run inside the project directory"))
 }
 
-pub(super) fn create(dir: &Path) -> Result<(), Error> {
+pub(super) fn create_directory(dir: &Path) -> Result<(), Error> {
     fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))
 }
 
 /// Returns the entries of `dir` that are not in `generated`.
-pub(super) fn orphans(dir: &Path, generated: &BTreeSet<String>) -> Result<BTreeSet<String>, Error> {
+pub(super) fn find_orphaned_files(
+    dir: &Path,
+    generated: &BTreeSet<String>,
+) -> Result<BTreeSet<String>, Error> {
     let entries = fs::read_dir(dir).map_err(|e| Error::io(dir, &e))?;
     let files = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     Ok(files.filter(|file| !generated.contains(file)).collect())

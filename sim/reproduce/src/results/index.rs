@@ -9,17 +9,17 @@ use std::sync::Arc;
 use kernel::scenario::{Scenario, Symptom};
 use kernel::session::Session;
 use report::run::text::listed_metrics;
-use report::table::truncated;
+use report::table::truncate_line;
 
 use super::markdown::markdown_table;
 
 /// The number of metrics to list for a scenario without symptoms.
-const METRICS_MAX: usize = 3;
+const LISTED_METRICS_MAX: usize = 3;
 /// The maximum length of a study's result in the index, in characters.
-const WIDTH: usize = 200;
+const STUDY_RESULT_CHARS_MAX: usize = 200;
 
 /// Generates the index from the pages in `dir`.
-pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> String {
+pub(super) fn render_results_index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> String {
     let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default();
     let mut text = format!(
         "# Results\n\nThe simulation results for published reports, studies and scenarios. `{} \
@@ -37,17 +37,17 @@ pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Str
     let library = &session.library;
     let report = |name: String| {
         let file = format!("{name}.md");
-        let title = library.document_title(&name);
-        [link(&name, &file), title.unwrap_or_default(), totals_line(&read(&file))]
+        let title = library.report_title(&name);
+        [markdown_link(&name, &file), title.unwrap_or_default(), extract_totals_line(&read(&file))]
     };
-    let reports = library.document_names().into_iter().map(report).collect();
+    let reports = library.report_names().into_iter().map(report).collect();
     section("Published reports compared with simulation", ["file", "report", "result"], reports);
     let study = |name: String| {
         let file = format!("studies/{name}.txt");
         [
-            link(&name, &file),
+            markdown_link(&name, &file),
             library.study_title(&name).unwrap_or_default(),
-            study_result(&read(&file)),
+            summarise_study_page(&read(&file)),
         ]
     };
     let studies = library.study_names().into_iter().map(study).collect();
@@ -62,7 +62,11 @@ pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Str
             all.iter().filter(has_page).filter(|s| !fixes.contains(&s.name) || s.shows.is_some());
         let row = |s: &Arc<Scenario>| {
             let file = format!("{}.txt", s.name);
-            [link(&s.name, &file), s.head.title.0.clone(), scenario_result(s, fix(s), &read(&file))]
+            [
+                markdown_link(&s.name, &file),
+                s.head.title.0.clone(),
+                summarise_scenario_page(s, fix(s), &read(&file)),
+            ]
         };
         let title = format!("Scenarios for the `{}` node", node.word);
         section(&title, ["file", "description", "result"], listed.map(row).collect());
@@ -70,19 +74,19 @@ pub(super) fn index(session: &Session, all: &[Arc<Scenario>], dir: &Path) -> Str
     text
 }
 
-fn link(name: &str, file: &str) -> String {
+fn markdown_link(name: &str, file: &str) -> String {
     format!("[{name}]({file})")
 }
 
 /// Returns the totals line of a report's page.
-fn totals_line(page: &str) -> String {
+fn extract_totals_line(page: &str) -> String {
     let has_rows = |line: &str| line.contains(" rows, ") || line.contains(" row, ");
     let line = page.lines().find(|line| has_rows(line) && line.contains(" predicted"));
     line.unwrap_or("-").trim().to_string()
 }
 
 /// Returns the first sentence of a study's conclusions or, if it has none, its number of cells.
-fn study_result(page: &str) -> String {
+fn summarise_study_page(page: &str) -> String {
     let headings = ["\n  recommended\n", "\n  deciding parameters\n"];
     let conclusions: Vec<&str> =
         headings.iter().flat_map(|heading| page.split(heading).skip(1)).collect();
@@ -100,13 +104,13 @@ fn study_result(page: &str) -> String {
     } else {
         String::new()
     };
-    format!("{}{more}", truncated(sentence, WIDTH))
+    format!("{}{more}", truncate_line(sentence, STUDY_RESULT_CHARS_MAX))
 }
 
 /// Formats the metrics of a scenario's symptoms, with and without its fix. A scenario without
 /// symptoms gets its first few metrics.
-fn scenario_result(scenario: &Scenario, fix: Option<String>, page: &str) -> String {
-    let metrics = parse_metrics(page);
+fn summarise_scenario_page(scenario: &Scenario, fix: Option<String>, page: &str) -> String {
+    let metrics = parse_metrics_table(page);
     let symptoms = scenario.shows.iter().flat_map(|shows| &shows.symptoms);
     let parts = symptoms.map(|(_, symptom)| match symptom {
         Symptom::Violates(check) => format!("`{check}` fails"),
@@ -119,16 +123,21 @@ fn scenario_result(scenario: &Scenario, fix: Option<String>, page: &str) -> Stri
     let mut parts: Vec<String> = parts.collect();
     if parts.is_empty() {
         let metric = |name: &str| Some(format!("{name} {}", metrics.get(name)?.first()?));
-        parts = listed_metrics(scenario).into_iter().filter_map(metric).take(METRICS_MAX).collect();
+        parts = listed_metrics(scenario)
+            .into_iter()
+            .filter_map(metric)
+            .take(LISTED_METRICS_MAX)
+            .collect();
     }
-    let fix =
-        fix.map_or(String::new(), |fix| format!("; fix: {}", link(&fix, &format!("{fix}.txt"))));
+    let fix = fix.map_or(String::new(), |fix| {
+        format!("; fix: {}", markdown_link(&fix, &format!("{fix}.txt")))
+    });
     format!("{}{fix}", parts.join("; "))
 }
 
 /// Parses the metrics table of a scenario's page. Maps each name to its value, followed by its
 /// value with the fix, if any.
-fn parse_metrics(page: &str) -> BTreeMap<&str, Vec<&str>> {
+fn parse_metrics_table(page: &str) -> BTreeMap<&str, Vec<&str>> {
     let lines = page.lines().skip_while(|line| !line.starts_with("  metrics ")).skip(1);
     let rows = lines.take_while(|line| !line.is_empty()).filter_map(|line| {
         let mut cells = line.split("  ").map(str::trim).filter(|cell| !cell.is_empty());
@@ -145,18 +154,18 @@ mod tests {
     fn results_are_parsed_from_pages() {
         let page = "x\n\n  metrics   this run   fix\n  acks        500     510\n\
                     \x20 late   1.5 ms  0.1 ms\n\n  cost\n";
-        let metrics = parse_metrics(page);
+        let metrics = parse_metrics_table(page);
         assert_eq!(
             (&metrics["acks"], &metrics["late"]),
             (&vec!["500", "510"], &vec!["1.5 ms", "0.1 ms"])
         );
         assert_eq!(
-            totals_line("# T\n\n9 rows, 1 constants, 5 predicted  \n"),
+            extract_totals_line("# T\n\n9 rows, 1 constants, 5 predicted  \n"),
             "9 rows, 1 constants, 5 predicted"
         );
-        assert_eq!(study_result("s   3 cells, seeds 0..5\n"), "3 cells, seeds 0..5");
+        assert_eq!(summarise_study_page("s   3 cells, seeds 0..5\n"), "3 cells, seeds 0..5");
         let advice = "s\n\n  recommended\n    heartbeat 75 ms. The next\n    best is worse.\n\n\
                       \x20 recommended\n    b.\n";
-        assert_eq!(study_result(advice), "heartbeat 75 ms; 1 more");
+        assert_eq!(summarise_study_page(advice), "heartbeat 75 ms; 1 more");
     }
 }

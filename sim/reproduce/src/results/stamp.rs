@@ -6,9 +6,10 @@ use kernel::session::Session;
 
 /// Returns a line with the current commit and the command (`arguments`) that regenerates the
 /// result. Returns an empty string outside a git repository.
-pub(super) fn stamp(session: &Session, arguments: &str) -> String {
-    let git =
-        |args: &[&str]| Command::new("git").args(args).current_dir(session.root()).output().ok();
+pub(super) fn format_provenance_line(session: &Session, arguments: &str) -> String {
+    let git = |args: &[&str]| {
+        Command::new("git").args(args).current_dir(session.project_root()).output().ok()
+    };
     let Some(head) = git(&["rev-parse", "--short", "HEAD"]).filter(|head| head.status.success())
     else {
         return String::new();

@@ -7,61 +7,61 @@ use std::sync::atomic::Ordering;
 
 use kernel::error::Error;
 use kernel::outcome::exit;
-use kernel::parallel::{for_each, jobs};
+use kernel::parallel::{jobs_or_cpu_count, parallel_for_each};
 use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known};
-use report::interrupt::Interrupt;
-use report::progress::Progress;
+use kernel::session::{Session, require_known_name};
+use report::interrupt::InterruptHandler;
+use report::progress::ProgressLine;
 
-use super::directory::{Change, ResultsDir, orphans};
-use super::index::index;
-use super::report_page::{TablePolicy, report_page};
-use super::scenario_page::{ScenarioPage, scenario_page};
+use super::directory::{ResultFileChange, ResultsDir, find_orphaned_files};
+use super::index::render_results_index;
+use super::report_page::{TableRegenerationPolicy, generate_report_page};
+use super::scenario_page::{ScenarioPage, generate_scenario_page};
 use super::study_page::update_studies;
 use crate::published::score::RunsByScenario;
 
-const INDEX: &str = "README.md";
+const INDEX_FILE_NAME: &str = "README.md";
 
 /// The configuration of `update-results`.
 #[derive(Debug)]
-pub struct Config {
+pub struct UpdateResultsConfig {
     /// The scenarios, reports and studies to generate. If empty, all are selected.
-    pub names: Vec<String>,
+    pub selected_names: Vec<String>,
     /// Whether to only compare files instead of writing them.
-    pub check: bool,
+    pub is_check_only: bool,
 }
 
 /// The counts from one run of `update-results`.
 #[derive(Debug)]
-pub struct Totals {
+pub struct UpdateResultsTotals {
     /// Pages that were generated, excluding those of studies.
-    pub pages: usize,
+    pub generated_pages: usize,
     /// Files that were out of date or orphaned.
-    pub differing: usize,
+    pub outdated_files: usize,
     /// Scenarios whose seeds failed, or did not show their symptoms.
-    pub failing: usize,
+    pub failing_scenarios: usize,
 }
 
 /// Writes or checks the selected pages, and passes each change to `observer` as soon as it is known. Returns
 /// `None` if interrupted.
-pub fn update(
+pub fn update_results(
     session: &Session,
-    config: &Config,
-    interrupt: &Interrupt,
-    observer: &mut dyn FnMut(Change<'_>),
-) -> Result<Option<Totals>, Error> {
-    let mut dir = ResultsDir::open(session, config.check, observer)?;
+    config: &UpdateResultsConfig,
+    interrupt: &InterruptHandler,
+    observer: &mut dyn FnMut(ResultFileChange<'_>),
+) -> Result<Option<UpdateResultsTotals>, Error> {
+    let mut dir = ResultsDir::open(session, config.is_check_only, observer)?;
     let all = session.library.scenario_names();
     let all: Vec<_> =
-        all.iter().map(|name| session.scenario(name, &[])).collect::<Result<_, _>>()?;
-    let reports = session.library.document_names();
+        all.iter().map(|name| session.load_scenario(name, &[])).collect::<Result<_, _>>()?;
+    let reports = session.library.report_names();
     let studies = session.library.study_names();
     let others = reports.iter().chain(&studies).map(String::as_str);
     let existing: Vec<&str> = all.iter().map(|s| s.name.as_str()).chain(others).collect();
     let selected: Vec<&str> =
-        config.names.iter().map(|name| session.registry.report(name).0).collect();
+        config.selected_names.iter().map(|name| session.registry.report(name).0).collect();
     for name in &selected {
-        require_known(name, existing.iter().copied(), "unknown scenario, study or report")?;
+        require_known_name(name, existing.iter().copied(), "unknown scenario, study or report")?;
     }
     let is_selected = |name: &str| selected.is_empty() || selected.contains(&name);
     let (with_page, without_page): (Vec<_>, Vec<_>) = all
@@ -69,67 +69,75 @@ pub fn update(
         .filter(|s| is_selected(&s.name))
         .partition(|s| s.shows.is_some() || !s.columns.is_empty());
     let mut finished = RunsByScenario::new();
-    let Some(failing) = update_scenarios(session, &with_page, &mut dir, &mut finished, interrupt)?
+    let Some(failing_scenarios) =
+        update_scenario_pages(session, &with_page, &mut dir, &mut finished, interrupt)?
     else {
         return Ok(None);
     };
-    let mut pages: BTreeSet<String> = with_page.iter().map(|s| file_name(s)).collect();
+    let mut pages: BTreeSet<String> =
+        with_page.iter().map(|s| scenario_page_file_name(s)).collect();
     for name in reports.iter().filter(|name| is_selected(name)) {
         let file = format!("{name}.md");
         let committed = fs::read_to_string(dir.path.join(&file)).unwrap_or_default();
-        let tables = if config.check {
-            TablePolicy::Keep
+        let tables = if config.is_check_only {
+            TableRegenerationPolicy::Keep
         } else if selected.is_empty() {
-            TablePolicy::KeepUnlessClaimsChanged
+            TableRegenerationPolicy::KeepUnlessClaimsChanged
         } else {
-            TablePolicy::Generate
+            TableRegenerationPolicy::Generate
         };
-        let Some(text) = report_page(session, name, &committed, tables, &finished, interrupt)?
+        let Some(text) =
+            generate_report_page(session, name, &committed, tables, &finished, interrupt)?
         else {
             return Ok(None);
         };
-        dir.put(&file, &text)?;
+        dir.write_or_compare(&file, &text)?;
         pages.insert(file);
     }
     for scenario in without_page {
-        session.note(&format!(
+        session.emit_diagnostic(&format!(
             "{}: skipped, because it has neither [measure] nor [shows]\n",
             scenario.name
         ));
     }
     update_studies(session, &selected, &mut dir)?;
-    dir.put(INDEX, &index(session, &all, &dir.path))?;
-    pages.insert(INDEX.to_string());
+    dir.write_or_compare(INDEX_FILE_NAME, &render_results_index(session, &all, &dir.path))?;
+    pages.insert(INDEX_FILE_NAME.to_string());
     if selected.is_empty() {
-        for file in orphans(&dir.path, &pages)? {
+        for file in find_orphaned_files(&dir.path, &pages)? {
             if file.ends_with(".txt") || file.ends_with(".md") {
-                session.note(&format!(
+                session.emit_diagnostic(&format!(
                     "results/{file}: not generated by any scenario or report; remove it\n"
                 ));
-                dir.differing += 1;
+                dir.outdated_file_count += 1;
             }
         }
     }
-    Ok(Some(Totals { pages: pages.len(), differing: dir.differing, failing }))
+    Ok(Some(UpdateResultsTotals {
+        generated_pages: pages.len(),
+        outdated_files: dir.outdated_file_count,
+        failing_scenarios,
+    }))
 }
 
-fn file_name(scenario: &Scenario) -> String {
+fn scenario_page_file_name(scenario: &Scenario) -> String {
     format!("{}.txt", scenario.name)
 }
 
 /// Generates the pages of scenarios in parallel, and adds their runs to `all_runs`. Returns how many scenarios
 /// failed, or `None` if interrupted.
-fn update_scenarios(
+fn update_scenario_pages(
     session: &Session,
     scenarios: &[&Arc<Scenario>],
     dir: &mut ResultsDir<'_>,
     all_runs: &mut RunsByScenario,
-    interrupt: &Interrupt,
+    interrupt: &InterruptHandler,
 ) -> Result<Option<usize>, Error> {
     let mut first_error = None;
     let mut finished = 0;
     let mut failing = 0;
-    let mut progress = Progress::of("update-results", scenarios.len() as u64, "pages");
+    let mut progress =
+        ProgressLine::for_slow_items("update-results", scenarios.len() as u64, "pages");
     progress.tick(0, 0);
     let mut put = |scenario: &Scenario, ScenarioPage { text, exit_code, runs }: ScenarioPage| {
         all_runs.insert(scenario.name.clone(), Arc::new(runs));
@@ -137,29 +145,35 @@ fn update_scenarios(
         if exit_code != exit::OK {
             let name = &scenario.name;
             let program = session.registry.program();
-            session.note(&format!(
+            session.emit_diagnostic(&format!(
                 "{name}: its sweep exits with {exit_code}; run `{program} sweep {name}` for \
                  details\n"
             ));
             failing += 1;
         }
-        dir.put(&file_name(scenario), &text)?;
+        dir.write_or_compare(&scenario_page_file_name(scenario), &text)?;
         finished += 1;
         progress.tick(finished, 0);
         Ok::<_, Error>(())
     };
-    let workers = (jobs(None) / scenarios.len().max(1)).max(1);
-    let generate = |i: usize| scenario_page(session, scenarios[i], workers, interrupt);
-    for_each(scenarios.len(), jobs(None), &|| interrupt.is_stopped(), generate, |i, page| {
-        // A cancelled page is not an error. If another page caused the cancellation, that page
-        // reports the error.
-        if let Err(error) =
-            page.and_then(|page| page.map_or(Ok(()), |page| put(scenarios[i], page)))
-        {
-            first_error.get_or_insert(error);
-            interrupt.stop().store(true, Ordering::SeqCst);
-        }
-    });
+    let workers = (jobs_or_cpu_count(None) / scenarios.len().max(1)).max(1);
+    let generate = |i: usize| generate_scenario_page(session, scenarios[i], workers, interrupt);
+    parallel_for_each(
+        scenarios.len(),
+        jobs_or_cpu_count(None),
+        &|| interrupt.is_stopped(),
+        generate,
+        |i, page| {
+            // A cancelled page is not an error. If another page caused the cancellation, that page
+            // reports the error.
+            if let Err(error) =
+                page.and_then(|page| page.map_or(Ok(()), |page| put(scenarios[i], page)))
+            {
+                first_error.get_or_insert(error);
+                interrupt.stop_flag().store(true, Ordering::SeqCst);
+            }
+        },
+    );
     progress.clear();
     first_error.map_or(Ok(()), Err)?;
     Ok((!interrupt.is_stopped()).then_some(failing))

@@ -4,41 +4,42 @@
 //! A fault's random streams are keyed by its position in the scenario, so no other fault can shift
 //! them.
 
-use super::{Engine, PlanEntry, Stage};
+use super::{Engine, PlanEntry, RunPhase};
 use crate::Time;
 use crate::event::KernelEvent;
-use crate::fault::Control;
+use crate::fault::FaultControl;
 use crate::model::files::Survivor;
-use crate::plan::{Fired, Selector, When};
+use crate::plan::{FiredFault, Selector, When};
 use crate::world::{EngineEvent, World};
 
 impl Engine {
     /// Fires a planned fault. It is recorded with the time at which it was due, so that a replay is
     /// due at the same time.
-    pub(super) fn fire(&mut self, at: Time, plan_entry: usize, event_host: Option<usize>) {
-        let Stage::Load { until } = self.stage else { return };
+    pub(super) fn fire_fault(&mut self, at: Time, plan_entry: usize, event_host: Option<usize>) {
+        let RunPhase::Load { deadline } = self.phase else { return };
         let shared = self.shared;
         let mut world = shared.world();
         let history = shared.history();
         self.append_repeat_entries(&world, plan_entry);
-        let (plan, fault) = &self.setup.plan[plan_entry];
-        let mut control = Control::new(&mut world, plan_entry, stream_key(plan), STEP_BEGIN);
+        let (plan, fault) = &self.config.fault_plan[plan_entry];
+        let mut control =
+            FaultControl::new(&mut world, plan_entry, fault_stream_key(plan), RNG_STEP_FAULT_BEGIN);
         let (hosts, mut fired) = match plan {
             PlanEntry::Replayed(fired) => {
-                control.replay = Some(fired.survivors.clone());
+                control.replayed_power_losses = Some(fired.survivors.clone());
                 let all = &control.world.env.hosts;
-                let hosts = fired.hosts.iter().filter_map(|name| all.find(name)).collect();
+                let hosts = fired.hosts.iter().filter_map(|name| all.index_of(name)).collect();
                 let at = if fired.when.is_some() { at } else { fired.at };
-                (hosts, Fired { survivors: Vec::new(), at, ..fired.clone() })
+                (hosts, FiredFault { survivors: Vec::new(), at, ..fired.clone() })
             }
             PlanEntry::Sampled(sampled) => {
-                let hosts = select(&mut control, &history, &sampled.on, event_host);
+                let hosts = select_hosts(&mut control, &history, &sampled.on, event_host);
                 let kind = sampled.kind.clone();
                 let params = sampled.params.clone();
-                let names = hosts.iter().map(|h| control.name(*h)).collect();
+                let names = hosts.iter().map(|h| control.host_name(*h)).collect();
                 let trigger = match (&sampled.when, event_host) {
                     (When::Event { .. }, Some(host)) => {
-                        format!("{} (on {})", sampled.when.show(), control.name(host))
+                        format!("{} (on {})", sampled.when.show(), control.host_name(host))
                     }
                     _ => sampled.when.show(),
                 };
@@ -47,7 +48,7 @@ impl Engine {
                 let survivors = Vec::new();
                 let targets = names;
                 let when = None;
-                let fired = Fired {
+                let fired = FiredFault {
                     kind,
                     params,
                     hosts: targets,
@@ -65,96 +66,107 @@ impl Engine {
         if hosts.is_empty() {
             // No host was selected. The artifact still records the fault, because the engine woke
             // up for it.
-            self.report.fired.push((plan_entry, fired));
+            self.report.fired_faults.push((plan_entry, fired));
             return;
         }
-        if hosts.iter().all(|host| !control.world.env.hosts[*host].is_live()) {
+        if hosts.iter().all(|host| !control.world.env.hosts[*host].has_process()) {
             self.report.fired_on_down_hosts.insert(plan_entry);
         }
         // All faults end with the load phase.
-        control.until = if fired.lasts > 0 { until.min(fired.at + fired.lasts) } else { until };
+        control.latest_end_time =
+            if fired.lasts > 0 { deadline.min(fired.at + fired.lasts) } else { deadline };
         let text = fault.begin(&mut control, &hosts);
-        let survivors = control.survivors;
-        let repeats = control.repeats;
+        let survivors = control.power_loss_outcomes;
+        let repeats = control.follow_ups;
         fired.survivors = with_host_names(&world, survivors);
         if fired.lasts > 0 {
             let at = fired.at + fired.lasts;
             world.env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
         }
-        for (after, number) in repeats {
+        for (after, action_number) in repeats {
             world
                 .env
                 .scheduler
-                .schedule(at + after, EngineEvent::FaultAgain { plan_entry, number });
+                .schedule(at + after, EngineEvent::FaultFollowUp { plan_entry, action_number });
         }
         // The fault's own event precedes the events that it caused.
         let kind = fired.kind.clone();
-        world.env.outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
-        self.report.fired.push((plan_entry, fired));
-        self.active.push((plan_entry, hosts));
+        world.env.event_outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
+        self.report.fired_faults.push((plan_entry, fired));
+        self.active_faults.push((plan_entry, hosts));
     }
 
     /// Appends a plan entry for each firing of a repeating fault, up to the given index. Each entry
     /// has the same action as the repeating fault, but its own time and hosts.
     fn append_repeat_entries(&mut self, world: &World, plan_entry: usize) {
-        let entries = &mut self.setup.plan;
+        let entries = &mut self.config.fault_plan;
         while entries.len() <= plan_entry {
-            let next = world.env.faults.firings()[entries.len() - self.plan_len];
-            let (PlanEntry::Sampled(sampled), fault) = &entries[next.parent_entry] else {
+            let next = world.env.faults.firings()[entries.len() - self.original_plan_len];
+            let (PlanEntry::Sampled(sampled), fault) = &entries[next.parent_plan_entry] else {
                 unreachable!("a fault replayed from an artifact fires only once")
             };
-            let firing =
-                (PlanEntry::Sampled(sampled.at_occurrence(next.nth, next.after)), fault.clone());
+            let firing = (
+                PlanEntry::Sampled(sampled.at_occurrence(next.occurrence, next.delay_ns)),
+                fault.clone(),
+            );
             entries.push(firing);
         }
     }
 
     /// Runs a follow-up action of a planned fault, if the fault is still active.
-    pub(super) fn fire_again(&mut self, at: Time, plan_entry: usize, number: u64) {
-        let Some((_, hosts)) = self.active.iter().find(|(l, _)| *l == plan_entry) else { return };
+    pub(super) fn run_fault_follow_up(&mut self, at: Time, plan_entry: usize, number: u64) {
+        let Some((_, hosts)) = self.active_faults.iter().find(|(l, _)| *l == plan_entry) else {
+            return;
+        };
         let mut world = self.shared.world();
-        let (plan, fault) = &self.setup.plan[plan_entry];
-        world.env.note("again", stream_key(plan), number);
-        let mut control =
-            Control::new(&mut world, plan_entry, stream_key(plan), STEP_AGAIN + number);
+        let (plan, fault) = &self.config.fault_plan[plan_entry];
+        world.env.add_to_digest("again", fault_stream_key(plan), number);
+        let mut control = FaultControl::new(
+            &mut world,
+            plan_entry,
+            fault_stream_key(plan),
+            RNG_STEP_FAULT_AGAIN + number,
+        );
         if let PlanEntry::Replayed(fired) = plan {
-            control.replay = Some(fired.survivors.clone());
+            control.replayed_power_losses = Some(fired.survivors.clone());
         }
         fault.again(&mut control, hosts, number);
-        let survivors = control.survivors;
-        let repeats = control.repeats;
+        let survivors = control.power_loss_outcomes;
+        let repeats = control.follow_ups;
         let survivors = with_host_names(&world, survivors);
-        for (after, number) in repeats {
+        for (after, action_number) in repeats {
             world
                 .env
                 .scheduler
-                .schedule(at + after, EngineEvent::FaultAgain { plan_entry, number });
+                .schedule(at + after, EngineEvent::FaultFollowUp { plan_entry, action_number });
         }
-        if let Some((_, fired)) = self.report.fired.iter_mut().find(|(l, _)| *l == plan_entry) {
+        if let Some((_, fired)) =
+            self.report.fired_faults.iter_mut().find(|(l, _)| *l == plan_entry)
+        {
             fired.survivors.extend(survivors);
         }
     }
 
     /// Ends a planned fault, if it is active.
     pub(super) fn end_fault(&mut self, plan_entry: usize) {
-        let Some(i) = self.active.iter().position(|(l, _)| *l == plan_entry) else { return };
-        let (_, hosts) = self.active.remove(i);
+        let Some(i) = self.active_faults.iter().position(|(l, _)| *l == plan_entry) else { return };
+        let (_, hosts) = self.active_faults.remove(i);
         let mut world = self.shared.world();
-        let mut control = Control::new(
+        let mut control = FaultControl::new(
             &mut world,
             plan_entry,
-            stream_key(&self.setup.plan[plan_entry].0),
-            STEP_END,
+            fault_stream_key(&self.config.fault_plan[plan_entry].0),
+            RNG_STEP_FAULT_END,
         );
-        self.setup.plan[plan_entry].1.end(&mut control, &hosts);
+        self.config.fault_plan[plan_entry].1.end(&mut control, &hosts);
     }
 }
 
-/// The step numbers that key a fault's random streams. Follow-up actions use `STEP_AGAIN` plus
+/// The step numbers that key a fault's random streams. Follow-up actions use `RNG_STEP_FAULT_AGAIN` plus
 /// their own number.
-const STEP_BEGIN: u64 = 0;
-const STEP_END: u64 = 1;
-const STEP_AGAIN: u64 = 2;
+const RNG_STEP_FAULT_BEGIN: u64 = 0;
+const RNG_STEP_FAULT_END: u64 = 1;
+const RNG_STEP_FAULT_AGAIN: u64 = 2;
 
 /// Replaces the host indices in power-loss outcomes with host names.
 fn with_host_names(
@@ -167,7 +179,7 @@ fn with_host_names(
 
 /// Returns the key of a planned fault's random streams. It depends on the fault's position in the
 /// scenario, not on the other sampled faults.
-fn stream_key(plan: &PlanEntry) -> u64 {
+fn fault_stream_key(plan: &PlanEntry) -> u64 {
     let (spec, n) = match plan {
         PlanEntry::Sampled(sampled) => sampled.origin,
         PlanEntry::Replayed(fired) => fired.origin,
@@ -176,21 +188,22 @@ fn stream_key(plan: &PlanEntry) -> u64 {
 }
 
 /// Resolves a selector to hosts, using the current state of the cluster.
-fn select(
-    control: &mut Control<'_>,
+fn select_hosts(
+    control: &mut FaultControl<'_>,
     history: &crate::history::History,
     on: &Selector,
     event_host: Option<usize>,
 ) -> Vec<usize> {
-    let nodes = control.nodes();
-    let live: Vec<usize> = (0..nodes).filter(|h| control.world.env.hosts[*h].is_live()).collect();
-    let has_role = |h: &usize, role: &str| history.roles[*h].is_some_and(|r| r.word == role);
+    let nodes = control.node_count();
+    let live: Vec<usize> =
+        (0..nodes).filter(|h| control.world.env.hosts[*h].has_process()).collect();
+    let has_role = |h: &usize, role: &str| history.host_roles[*h].is_some_and(|r| r.word == role);
     let leader = live
         .iter()
         .copied()
         .filter(|h| has_role(h, "leader"))
         .max_by_key(|h| history.role_since[*h]);
-    let sample = |control: &mut Control<'_>, mut candidates: Vec<usize>, count: usize| {
+    let sample = |control: &mut FaultControl<'_>, mut candidates: Vec<usize>, count: usize| {
         let mut out = Vec::new();
         while out.len() < count && !candidates.is_empty() {
             let i = control.recorded_rng.below(candidates.len() as u64) as usize;
@@ -211,7 +224,7 @@ fn select(
         Selector::Each => live,
         Selector::There => event_host.into_iter().filter(|h| *h < nodes).collect(),
         Selector::Named(names) => {
-            let named = |name: &String| control.world.env.hosts.find(name);
+            let named = |name: &String| control.world.env.hosts.index_of(name);
             let mut hosts: Vec<Option<usize>> = names
                 .iter()
                 .map(|name| if name == "leader" { leader } else { named(name) })

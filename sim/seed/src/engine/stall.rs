@@ -4,29 +4,37 @@
 //! executor decides after the run.
 
 use crate::history::History;
-use crate::outcome::{Class, Violation};
+use crate::outcome::{FailureClass, Violation};
 use crate::world::World;
 
 /// The violation to report if a stall turns out to be a deadlock.
-pub(crate) struct Stall {
+pub(crate) struct SuspectedDeadlock {
     violation: Violation,
     /// The number of violations recorded before the stall.
-    position: usize,
+    violation_index: usize,
     /// The class of a failure that preceded the stall.
-    earlier: Option<Class>,
+    earlier_failure_class: Option<FailureClass>,
 }
 
-impl Stall {
-    pub(super) fn record(world: &World, history: &History, earlier: Option<Class>) -> Stall {
-        let text = format!("all tasks are blocked: {}", world.waiters().join("; "));
+impl SuspectedDeadlock {
+    pub(super) fn capture(
+        world: &World,
+        history: &History,
+        earlier_failure_class: Option<FailureClass>,
+    ) -> SuspectedDeadlock {
+        let text = format!("all tasks are blocked: {}", world.describe_blocked_tasks().join("; "));
         let violation =
             Violation { check: "kernel".into(), at_ns: world.now(), hosts: Vec::new(), text };
-        Stall { violation, position: history.violations.len(), earlier }
+        SuspectedDeadlock {
+            violation,
+            violation_index: history.violations.len(),
+            earlier_failure_class,
+        }
     }
 
     /// Records the deadlock. Returns the class of the run's failure, which is that of an earlier one if any.
-    pub(crate) fn confirm_as_deadlock(self, history: &mut History) -> Class {
-        history.violations.insert(self.position, self.violation);
-        self.earlier.unwrap_or(Class::Deadlock)
+    pub(crate) fn confirm_as_deadlock(self, history: &mut History) -> FailureClass {
+        history.violations.insert(self.violation_index, self.violation);
+        self.earlier_failure_class.unwrap_or(FailureClass::Deadlock)
     }
 }

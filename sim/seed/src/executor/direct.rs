@@ -11,29 +11,34 @@ use madsim::runtime::{Handle, NodeHandle, Runtime};
 
 use super::poll::poll_runner;
 use crate::Time;
-use crate::engine::{Engine, Report};
+use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{READY, RunQueue, Runner};
-use crate::shared::Shared;
+use crate::ready::{RUN_QUEUE, RunQueue, RunnerId};
+use crate::shared::RunHandle;
 
-const AFTER_ALARM_NS: Time = 50;
+const ALARM_OVERSHOOT_NS: Time = 50;
 
 /// Why direct mode ended.
-pub(super) enum Exit {
-    Finished(Box<Report>),
-    Spawned(Spawned),
+pub(super) enum DirectModeExit {
+    RunFinished(Box<EngineReport>),
+    TaskSpawned(PerHostHandover),
 }
 
 /// A run in which a madsim task has been spawned and not yet polled.
-pub(super) struct Spawned {
+pub(super) struct PerHostHandover {
     pub engine: Box<Engine>,
     pub clock: MadsimClock,
     /// The runner that spawned the madsim task.
-    pub spawner: Runner,
+    pub spawning_runner: RunnerId,
 }
 
 /// Polls runners on `node` until direct mode ends, and leaves that node paused.
-pub(super) fn run(runtime: &Runtime, node: &NodeHandle, shared: Shared, engine: Engine) -> Exit {
+pub(super) fn run_direct_mode(
+    runtime: &Runtime,
+    node: &NodeHandle,
+    shared: RunHandle,
+    engine: Engine,
+) -> DirectModeExit {
     let id = node.id();
     let task = node.spawn(async move {
         let exit = poll_runners(shared, engine).await;
@@ -44,41 +49,45 @@ pub(super) fn run(runtime: &Runtime, node: &NodeHandle, shared: Shared, engine: 
     runtime.block_on(task).expect("nothing cancels the executor")
 }
 
-async fn poll_runners(shared: Shared, mut engine: Engine) -> Exit {
+async fn poll_runners(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
     let metrics = Handle::current().metrics();
     let clock = MadsimClock::start();
     let mut madsim_now = 0;
-    let mut runner = Runner::ENGINE;
+    let mut runner = RunnerId::ENGINE;
     loop {
         if let Some(report) = poll_runner(shared, &mut engine, runner) {
-            return Exit::Finished(report);
+            return DirectModeExit::RunFinished(report);
         }
-        let poll_ns = READY.with_borrow_mut(RunQueue::sample_poll_ns);
-        let slack = READY.with_borrow(slack);
+        let poll_ns = RUN_QUEUE.with_borrow_mut(RunQueue::sample_poll_ns);
+        let slack = RUN_QUEUE.with_borrow(max_clock_lead_ns);
         let (mut now, lifecycle_changed) = {
             let mut world = shared.world();
             let now = world.now().saturating_add(poll_ns);
             world.env.scheduler.advance_to(now);
-            (now, world.env.hosts.take_changed())
+            (now, world.env.hosts.take_needs_madsim_sync())
         };
         // The engine runs node code only when it drops tasks.
-        if (runner != Runner::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
-            return Exit::Spawned(Spawned { engine: Box::new(engine), clock, spawner: runner });
+        if (runner != RunnerId::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
+            return DirectModeExit::TaskSpawned(PerHostHandover {
+                engine: Box::new(engine),
+                clock,
+                spawning_runner: runner,
+            });
         }
-        while READY.with_borrow(RunQueue::is_empty) {
+        while RUN_QUEUE.with_borrow(RunQueue::is_empty) {
             let alarm =
                 shared.world().env.scheduler.next_alarm().expect("every phase has a deadline");
             if alarm - now <= slack {
-                now = alarm.saturating_add(AFTER_ALARM_NS);
+                now = alarm.saturating_add(ALARM_OVERSHOOT_NS);
             } else {
-                wait(&clock, alarm).await;
+                wait_for_alarm(&clock, alarm).await;
                 madsim_now = clock.now();
                 now = now.max(madsim_now);
             }
             shared.world().env.scheduler.advance_to(now);
         }
-        runner = READY.with_borrow_mut(RunQueue::pick);
-        if runner != Runner::ENGINE || now - madsim_now > slack {
+        runner = RUN_QUEUE.with_borrow_mut(RunQueue::pop_random);
+        if runner != RunnerId::ENGINE || now - madsim_now > slack {
             clock.advance(now - madsim_now);
             madsim_now = now;
         }
@@ -87,20 +96,20 @@ async fn poll_runners(shared: Shared, mut engine: Engine) -> Exit {
 
 /// How far the world's time may run ahead without consulting madsim's timers, which is slow. Only the first
 /// timer of a run can be noticeably late, and by less than madsim's resolution of 1 ms.
-fn slack(ready: &RunQueue) -> Time {
+fn max_clock_lead_ns(ready: &RunQueue) -> Time {
     if ready.woken_by_madsim() { 100 } else { 400_000 }
 }
 
 /// Yields to madsim until `alarm`, or until a madsim timer wakes a host task.
-async fn wait(clock: &MadsimClock, alarm: Time) {
+async fn wait_for_alarm(clock: &MadsimClock, alarm: Time) {
     let mut armed = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut armed, true) {
-            READY.with_borrow_mut(RunQueue::forget_executor);
+            RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
             return Poll::Ready(());
         }
         clock.wake_at(alarm, cx.waker());
-        READY.with_borrow_mut(|ready| ready.notify_executor(cx.waker()));
+        RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(cx.waker()));
         Poll::Pending
     })
     .await;

@@ -18,15 +18,15 @@ use std::task::{Poll, Waker};
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
 
-use super::direct::Spawned;
-use super::nodes::{create_node, disable_net_and_fs, kill_tasks};
+use super::direct::PerHostHandover;
+use super::nodes::{create_madsim_node, disable_net_and_fs, kill_node_tasks};
 use super::poll::poll_runner;
 use crate::Time;
-use crate::engine::{Engine, Report};
+use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
-use crate::panics::{Panic, contain_madsim_tasks, uncontained};
-use crate::ready::{READY, RunQueue, Runner};
-use crate::shared::Shared;
+use crate::panics::{CaughtPanic, catch_madsim_task_panic, run_as_simulator_code};
+use crate::ready::{RUN_QUEUE, RunQueue, RunnerId};
+use crate::shared::RunHandle;
 use crate::world::{EngineEvent, World};
 
 mod spin;
@@ -34,20 +34,22 @@ mod spin;
 use spin::SpinDetector;
 
 /// Runs to the end. `first` is the paused node of direct mode. Returns the report and all nodes, paused.
-pub(super) fn run(
+pub(super) fn run_per_host_mode(
     runtime: &Runtime,
     first: NodeHandle,
-    shared: Shared,
-    spawned: Spawned,
-) -> (Box<Report>, Vec<NodeId>) {
+    shared: RunHandle,
+    spawned: PerHostHandover,
+) -> (Box<EngineReport>, Vec<NodeId>) {
     let hosts = shared.world().env.hosts.len();
-    let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_node(runtime).id()).collect();
-    let owner =
-        spawned.spawner.task().map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
+    let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_madsim_node(runtime).id()).collect();
+    let owner = spawned
+        .spawning_runner
+        .task_id()
+        .map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
     ids.insert(owner, first.id());
     disable_net_and_fs(runtime, shared);
     runtime.handle().resume(first.id());
-    let dispatcher = Dispatcher::start(runtime.handle(), shared, spawned, &ids);
+    let dispatcher = WorkerDispatcher::start(runtime.handle(), shared, spawned, &ids);
     loop {
         let finished = poll_fn(|cx| {
             let mut dispatcher = dispatcher.lock().expect("a panic in a worker ends the run");
@@ -55,7 +57,7 @@ pub(super) fn run(
             if dispatcher.report.is_some() { Poll::Ready(()) } else { Poll::Pending }
         });
         // A panic in any madsim task unwinds out of `block_on`. All other tasks survive that.
-        match contain_madsim_tasks(|| runtime.block_on(finished)) {
+        match catch_madsim_task_panic(|| runtime.block_on(finished)) {
             Ok(()) => break,
             Err(panic) => handle_panic(&mut shared.world(), &ids, panic),
         }
@@ -66,12 +68,16 @@ pub(super) fn run(
 
 /// Reports a panic in a madsim task. It ends the boot of the task's host, like a panic in a host
 /// task.
-fn handle_panic(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) {
+fn handle_panic(
+    world: &mut World,
+    ids: &[NodeId],
+    CaughtPanic { message: text, madsim_node }: CaughtPanic,
+) {
     let now = world.now();
-    match ids.iter().position(|id| Some(*id) == node) {
+    match ids.iter().position(|id| Some(*id) == madsim_node) {
         Some(host) if host < world.env.hosts.len() => {
-            let boot = world.env.hosts[host].boot();
-            world.env.scheduler.schedule(now, EngineEvent::Panicked { host, boot, text });
+            let boot = world.env.hosts[host].boot_number();
+            world.env.scheduler.schedule(now, EngineEvent::Panicked { host, boot, message: text });
         }
         _ => {
             world.env.status.set_panic(format!("a madsim task that belongs to no host: {text}"));
@@ -81,59 +87,64 @@ fn handle_panic(world: &mut World, ids: &[NodeId], Panic { text, node }: Panic) 
 }
 
 /// A madsim node, with the host state that was last mirrored to it.
-struct Node {
+struct MadsimNode {
     id: NodeId,
     /// `None` until the worker's first poll.
-    worker: Option<Waker>,
+    worker_waker: Option<Waker>,
     /// The generation of the host that the node's tasks belong to; `None` while the host is down.
-    generation: Option<u32>,
-    paused: bool,
+    host_generation: Option<u32>,
+    is_paused: bool,
 }
 
 /// The state that all workers share.
-struct Dispatcher {
-    this: Weak<Mutex<Dispatcher>>,
-    handle: Handle,
-    shared: Shared,
+struct WorkerDispatcher {
+    weak_self: Weak<Mutex<WorkerDispatcher>>,
+    runtime_handle: Handle,
+    shared: RunHandle,
     engine: Box<Engine>,
     clock: MadsimClock,
     /// The hosts by number, then the engine's node, then the timekeeper's.
-    nodes: Vec<Node>,
+    nodes: Vec<MadsimNode>,
     /// The runner to poll next, set while its worker waits to be polled.
-    next: Option<Runner>,
+    next_runner: Option<RunnerId>,
     /// The engine's alarms that madsim has a timer for.
-    timers: BTreeSet<Time>,
-    spin: SpinDetector,
-    report: Option<Box<Report>>,
+    alarms_with_timers: BTreeSet<Time>,
+    spin_detector: SpinDetector,
+    report: Option<Box<EngineReport>>,
     /// Wakes the future that waits for the report.
     main_waker: Waker,
 }
 
-impl Dispatcher {
+impl WorkerDispatcher {
     fn start(
         handle: &Handle,
-        shared: Shared,
-        Spawned { engine, clock, .. }: Spawned,
+        shared: RunHandle,
+        PerHostHandover { engine, clock, .. }: PerHostHandover,
         ids: &[NodeId],
-    ) -> Arc<Mutex<Dispatcher>> {
-        let node = |id: &NodeId| Node { id: *id, worker: None, generation: None, paused: false };
-        let mut nodes: Vec<Node> = ids.iter().map(node).collect();
+    ) -> Arc<Mutex<WorkerDispatcher>> {
+        let node = |id: &NodeId| MadsimNode {
+            id: *id,
+            worker_waker: None,
+            host_generation: None,
+            is_paused: false,
+        };
+        let mut nodes: Vec<MadsimNode> = ids.iter().map(node).collect();
         let world = shared.world();
         for (host, node) in nodes.iter_mut().enumerate().take(world.env.hosts.len()) {
-            node.generation = Some(world.env.hosts.generation(host));
+            node.host_generation = Some(world.env.hosts.task_generation(host));
         }
         drop(world);
         let dispatcher = Arc::new_cyclic(|this| {
-            Mutex::new(Dispatcher {
-                this: this.clone(),
-                handle: handle.clone(),
+            Mutex::new(WorkerDispatcher {
+                weak_self: this.clone(),
+                runtime_handle: handle.clone(),
                 shared,
                 engine,
-                spin: SpinDetector::new(clock.clone()),
+                spin_detector: SpinDetector::new(clock.clone()),
                 clock,
                 nodes,
-                next: None,
-                timers: BTreeSet::new(),
+                next_runner: None,
+                alarms_with_timers: BTreeSet::new(),
                 report: None,
                 main_waker: Waker::noop().clone(),
             })
@@ -142,133 +153,139 @@ impl Dispatcher {
             let mut this = dispatcher.lock().expect("not shared yet");
             (0..ids.len()).for_each(|node| this.spawn_worker(node));
             // The poll that spawned the madsim task may also have stopped its host.
-            shared.world().env.hosts.mark_changed();
-            this.mirror_hosts();
-            shared.world().env.scheduler.follow_madsim(Some(this.clock.clone()));
+            shared.world().env.hosts.request_madsim_sync();
+            this.sync_nodes_with_hosts();
+            shared.world().env.scheduler.replace_madsim_clock(Some(this.clock.clone()));
         }
         dispatcher
     }
 
-    fn engine_node(&self) -> usize {
+    fn engine_node_index(&self) -> usize {
         self.nodes.len() - 2
     }
 
-    fn timekeeper_node(&self) -> usize {
+    fn timekeeper_node_index(&self) -> usize {
         self.nodes.len() - 1
     }
 
     fn spawn_worker(&mut self, node: usize) {
-        let this = self.this.upgrade().expect("the run holds the dispatcher");
+        let this = self.weak_self.upgrade().expect("the run holds the dispatcher");
         let worker = poll_fn(move |cx| {
             let mut dispatcher = this.lock().expect("a panic in a worker ends the run");
-            dispatcher.nodes[node].worker.get_or_insert_with(|| cx.waker().clone());
-            uncontained(|| dispatcher.work(node));
+            dispatcher.nodes[node].worker_waker.get_or_insert_with(|| cx.waker().clone());
+            run_as_simulator_code(|| dispatcher.poll_worker(node));
             Poll::<()>::Pending
         });
-        self.nodes[node].worker = None;
-        let node = self.handle.get_node(self.nodes[node].id).expect("nodes are never removed");
+        self.nodes[node].worker_waker = None;
+        let node =
+            self.runtime_handle.get_node(self.nodes[node].id).expect("nodes are never removed");
         drop(node.spawn(worker));
     }
 
     /// Runs one poll of the worker of `node`, which polls at most one runner.
-    fn work(&mut self, node: usize) {
+    fn poll_worker(&mut self, node: usize) {
         let shared = self.shared;
-        READY.with_borrow_mut(RunQueue::forget_executor);
+        RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
         // Borrowing the world brings it up to madsim's time. Time does not advance while the runner
         // is polled.
-        let clock = shared.world().env.scheduler.follow_madsim(None);
-        self.mirror_hosts();
-        if let Some(runner) = self.next.filter(|runner| self.node_of(*runner) == node) {
-            self.next = None;
+        let clock = shared.world().env.scheduler.replace_madsim_clock(None);
+        self.sync_nodes_with_hosts();
+        if let Some(runner) = self.next_runner.filter(|runner| self.node_of(*runner) == node) {
+            self.next_runner = None;
             if let Some(report) = poll_runner(shared, &mut self.engine, runner) {
-                return self.finish(report);
+                return self.finish_run(report);
             }
-            self.mirror_hosts();
+            self.sync_nodes_with_hosts();
         }
-        if node == self.timekeeper_node() {
-            self.detect_spinning();
+        if node == self.timekeeper_node_index() {
+            self.detect_livelock();
         }
-        self.dispatch();
-        shared.world().env.scheduler.follow_madsim(clock);
-        if let Some(timekeeper) = &self.nodes[self.timekeeper_node()].worker {
-            READY.with_borrow_mut(|ready| ready.notify_executor(timekeeper));
+        self.wake_next_worker();
+        shared.world().env.scheduler.replace_madsim_clock(clock);
+        if let Some(timekeeper) = &self.nodes[self.timekeeper_node_index()].worker_waker {
+            RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(timekeeper));
         }
     }
 
     /// Wakes the worker of the next runner. If no runner is ready, sets a timer for the engine's
     /// alarm.
-    fn dispatch(&mut self) {
-        if self.next.is_none() && !READY.with_borrow(RunQueue::is_empty) {
-            self.next = Some(READY.with_borrow_mut(RunQueue::pick));
+    fn wake_next_worker(&mut self) {
+        if self.next_runner.is_none() && !RUN_QUEUE.with_borrow(RunQueue::is_empty) {
+            self.next_runner = Some(RUN_QUEUE.with_borrow_mut(RunQueue::pop_random));
         }
-        let node = self.next.map_or(self.timekeeper_node(), |runner| self.node_of(runner));
+        let node =
+            self.next_runner.map_or(self.timekeeper_node_index(), |runner| self.node_of(runner));
         // A worker that has not been polled yet is about to be.
-        let Some(worker) = &self.nodes[node].worker else { return };
-        if self.next.is_some() {
+        let Some(worker) = &self.nodes[node].worker_waker else { return };
+        if self.next_runner.is_some() {
             return worker.wake_by_ref();
         }
         let world = self.shared.world();
-        while self.timers.first().is_some_and(|at| *at <= world.now()) {
-            self.timers.pop_first();
+        while self.alarms_with_timers.first().is_some_and(|at| *at <= world.now()) {
+            self.alarms_with_timers.pop_first();
         }
         let alarm = world.env.scheduler.next_alarm().expect("every phase has a deadline");
-        if self.timers.insert(alarm) {
+        if self.alarms_with_timers.insert(alarm) {
             self.clock.wake_at(alarm, worker);
         }
     }
 
     /// The node on which the runner is polled.
-    fn node_of(&self, runner: Runner) -> usize {
-        let Some(id) = runner.task() else { return self.engine_node() };
+    fn node_of(&self, runner: RunnerId) -> usize {
+        let Some(id) = runner.task_id() else { return self.engine_node_index() };
         let world = self.shared.world();
         let task = world.env.scheduler.task(id);
-        if task.is_done() || self.nodes[task.host()].paused {
-            self.engine_node()
+        if task.is_done() || self.nodes[task.host()].is_paused {
+            self.engine_node_index()
         } else {
             task.host()
         }
     }
 
     /// Kills, pauses and resumes madsim nodes to match their hosts.
-    fn mirror_hosts(&mut self) {
-        if !self.shared.world().env.hosts.take_changed() {
+    fn sync_nodes_with_hosts(&mut self) {
+        if !self.shared.world().env.hosts.take_needs_madsim_sync() {
             return;
         }
-        for number in 0..self.engine_node() {
+        for number in 0..self.engine_node_index() {
             let world = self.shared.world();
-            let generation =
-                world.env.hosts[number].is_live().then(|| world.env.hosts.generation(number));
-            let paused = world.env.hosts[number].is_stopped();
+            let generation = world.env.hosts[number]
+                .has_process()
+                .then(|| world.env.hosts.task_generation(number));
+            let paused = world.env.hosts[number].is_paused_or_in_gc();
             drop(world);
-            if self.nodes[number].generation.is_some()
-                && self.nodes[number].generation != generation
+            if self.nodes[number].host_generation.is_some()
+                && self.nodes[number].host_generation != generation
             {
-                self.restart(number);
+                self.restart_node(number);
             }
             let node = &mut self.nodes[number];
-            node.generation = generation;
-            if paused && !node.paused {
-                self.handle.pause(node.id);
-            } else if !paused && node.paused {
-                self.handle.resume(node.id);
+            node.host_generation = generation;
+            if paused && !node.is_paused {
+                self.runtime_handle.pause(node.id);
+            } else if !paused && node.is_paused {
+                self.runtime_handle.resume(node.id);
             }
-            node.paused = paused;
+            node.is_paused = paused;
         }
-        self.restart(self.engine_node());
+        self.restart_node(self.engine_node_index());
     }
 
-    fn restart(&mut self, node: usize) {
-        kill_tasks(&self.handle, self.nodes[node].id);
-        self.nodes[node].paused = false;
+    fn restart_node(&mut self, node: usize) {
+        kill_node_tasks(&self.runtime_handle, self.nodes[node].id);
+        self.nodes[node].is_paused = false;
         self.spawn_worker(node);
     }
 
     /// Ends the run as a livelock if madsim tasks never stop running.
-    fn detect_spinning(&mut self) {
-        let timekeeper = self.nodes[self.timekeeper_node()].worker.as_ref().expect("being polled");
+    fn detect_livelock(&mut self) {
+        let timekeeper =
+            self.nodes[self.timekeeper_node_index()].worker_waker.as_ref().expect("being polled");
         let mut world = self.shared.world();
         let now = world.now();
-        if let Some(text) = self.spin.probe(now, timekeeper, &self.handle) {
+        if let Some(text) =
+            self.spin_detector.check_and_rearm(now, timekeeper, &self.runtime_handle)
+        {
             if !world.env.status.has_livelock() {
                 world.env.status.set_livelock(text);
             }
@@ -277,9 +294,9 @@ impl Dispatcher {
     }
 
     /// Pauses every node, because `block_on` returns only when no task is runnable.
-    fn finish(&mut self, report: Box<Report>) {
+    fn finish_run(&mut self, report: Box<EngineReport>) {
         for node in &self.nodes {
-            self.handle.pause(node.id);
+            self.runtime_handle.pause(node.id);
         }
         self.report = Some(report);
         self.main_waker.wake_by_ref();

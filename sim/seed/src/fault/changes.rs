@@ -6,43 +6,55 @@
 use std::collections::BTreeMap;
 
 use host::settings::Setting;
-use host::text::quoted;
+use host::text::shell_quote;
 
-use super::control::Control;
+use super::control::FaultControl;
 
 /// Overrides for a node's settings, written as `KEY=VALUE KEY=VALUE` with shell quoting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changes(pub BTreeMap<String, String>);
+pub struct NodeSettingOverrides(pub BTreeMap<String, String>);
 
-impl Setting for Changes {
+impl Setting for NodeSettingOverrides {
     const KIND: &'static str = "settings of the node";
 
-    fn parse(text: &str, _: &'static str) -> Result<Changes, String> {
+    fn parse(text: &str, _: &'static str) -> Result<NodeSettingOverrides, String> {
         let words = shlex::split(text).ok_or("unclosed quote")?;
         let pair = |word: &String| match word.split_once('=') {
             Some((key, value)) => Ok((key.to_string(), value.to_string())),
             None => Err(format!("`{word}` is not KEY=VALUE; put a value with spaces in quotes")),
         };
-        words.iter().map(pair).collect::<Result<_, _>>().map(Changes)
+        words.iter().map(pair).collect::<Result<_, _>>().map(NodeSettingOverrides)
     }
 
     fn show(&self) -> String {
-        let pairs = self.0.iter().map(|(key, value)| format!("{key}={}", quoted(value)));
+        let pairs = self.0.iter().map(|(key, value)| format!("{key}={}", shell_quote(value)));
         pairs.collect::<Vec<_>>().join(" ")
     }
 }
 
-impl Changes {
+impl NodeSettingOverrides {
     /// Returns `, then with KEY=VALUE` for the timeline, or an empty string if there are no
     /// changes.
-    pub fn told(&self) -> String {
+    pub fn timeline_suffix(&self) -> String {
         if self.0.is_empty() { String::new() } else { format!(", then with {}", self.show()) }
+    }
+
+    /// The released name of [`Self::timeline_suffix`].
+    #[doc(hidden)]
+    pub fn told(&self) -> String {
+        self.timeline_suffix()
     }
 }
 
-impl Control<'_> {
+impl FaultControl<'_> {
     /// Applies the changed settings to the host's node from its next boot on.
-    pub fn change(&mut self, host: usize, changes: &Changes) {
-        self.world.env.hosts[host].change_settings(changes.0.clone());
+    pub fn override_settings(&mut self, host: usize, changes: &NodeSettingOverrides) {
+        self.world.env.hosts[host].override_settings(changes.0.clone());
+    }
+
+    /// The released name of [`Self::override_settings`].
+    #[doc(hidden)]
+    pub fn change(&mut self, host: usize, changes: &NodeSettingOverrides) {
+        self.override_settings(host, changes)
     }
 }

@@ -5,25 +5,43 @@
 
 use host::unit::Ratio;
 
-use super::control::Control;
+use super::control::FaultControl;
 use crate::world::RetryHint;
 
-impl Control<'_> {
+impl FaultControl<'_> {
     /// Samples client hosts, each independently with the given probability.
-    pub fn some_clients(&mut self, probability: Ratio) -> Vec<usize> {
-        let clients = self.world.env.hosts.clients();
+    pub fn sample_clients(&mut self, probability: Ratio) -> Vec<usize> {
+        let clients = self.world.env.hosts.client_indices();
         clients.filter(|_| self.action_rng.chance(probability.0)).collect()
     }
 
+    /// The released name of [`Self::sample_clients`].
+    #[doc(hidden)]
+    pub fn some_clients(&mut self, probability: Ratio) -> Vec<usize> {
+        self.sample_clients(probability)
+    }
+
     /// Requests the behaviour `urge` from the client on `host`, from now on.
+    pub fn set_retry_hint(&mut self, host: usize, urge: RetryHint) {
+        self.world.env.faults.begin_retry_hint(host, self.plan_entry_index, urge);
+    }
+
+    /// The released name of [`Self::set_retry_hint`].
+    #[doc(hidden)]
     pub fn urge(&mut self, host: usize, urge: RetryHint) {
-        self.world.env.faults.begin_retry_hint(host, self.plan_entry, urge);
+        self.set_retry_hint(host, urge)
     }
 
     /// Withdraws this fault's `urge` requests from all clients.
-    pub fn calm(&mut self) {
-        for host in self.world.env.hosts.clients() {
-            self.world.env.faults.end_retry_hint(host, self.plan_entry);
+    pub fn clear_retry_hints(&mut self) {
+        for host in self.world.env.hosts.client_indices() {
+            self.world.env.faults.end_retry_hint(host, self.plan_entry_index);
         }
+    }
+
+    /// The released name of [`Self::clear_retry_hints`].
+    #[doc(hidden)]
+    pub fn calm(&mut self) {
+        self.clear_retry_hints()
     }
 }

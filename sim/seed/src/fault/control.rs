@@ -9,70 +9,99 @@ use crate::world::World;
 
 /// A fault's handle to the simulated world. Every action is attributed to the plan entry that
 /// performs it.
-pub struct Control<'a> {
+pub struct FaultControl<'a> {
     pub(crate) world: &'a mut World,
     /// The index of the plan entry that is acting. Effects are attributed to it.
-    pub(crate) plan_entry: usize,
+    pub(crate) plan_entry_index: usize,
     /// Samples the target hosts and the outcomes of power losses. A replay reads both from the
     /// artifact instead.
     pub(crate) recorded_rng: Rng,
     /// Samples all of the fault's other random choices, both in the original run and in a replay.
     pub(crate) action_rng: Rng,
     /// The key of the random streams that are used while this fault is active.
-    pub(crate) key: u64,
+    pub(crate) stream_key: u64,
     /// The recorded power-loss outcomes by host, when an artifact is replayed. A host that is not
     /// listed had nothing to lose.
-    pub(crate) replay: Option<Vec<(String, Vec<Survivor>)>>,
+    pub(crate) replayed_power_losses: Option<Vec<(String, Vec<Survivor>)>>,
     /// The outcomes of the power losses that this action caused.
-    pub(crate) survivors: Vec<(usize, Vec<Survivor>)>,
+    pub(crate) power_loss_outcomes: Vec<(usize, Vec<Survivor>)>,
     /// The follow-up actions that the fault has scheduled, as (delay from this action in ns,
     /// number).
-    pub(crate) repeats: Vec<(Time, u64)>,
+    pub(crate) follow_ups: Vec<(Time, u64)>,
     /// The latest time at which this fault ends.
-    pub(crate) until: Time,
+    pub(crate) latest_end_time: Time,
 }
 
-impl Control<'_> {
+impl FaultControl<'_> {
     /// Creates the handle for one action of a plan entry. Its random streams are keyed by `key`
     /// (the fault's position in the scenario) and `step`.
-    pub(crate) fn new(world: &mut World, plan_entry: usize, key: u64, step: u64) -> Control<'_> {
-        let replay = None;
+    pub(crate) fn new(
+        world: &mut World,
+        plan_entry_index: usize,
+        key: u64,
+        step: u64,
+    ) -> FaultControl<'_> {
+        let replayed_power_losses = None;
         let outcomes = Vec::new();
-        let repeats = Vec::new();
+        let follow_ups = Vec::new();
         let recorded_rng = world.env.draws.stream("fire", key, step);
         let action_rng = world.env.draws.stream("act", key, step);
-        Control {
+        FaultControl {
             world,
-            plan_entry,
+            plan_entry_index,
             recorded_rng,
             action_rng,
-            key,
-            replay,
-            survivors: outcomes,
-            repeats,
-            until: Time::MAX,
+            stream_key: key,
+            replayed_power_losses,
+            power_loss_outcomes: outcomes,
+            follow_ups,
+            latest_end_time: Time::MAX,
         }
     }
 
     /// Schedules a call to `Fault::again`, `writeback_after_ns` after this action, unless the fault has ended
     /// by then. `number` keys that call's random streams, so use each number only once.
+    pub fn schedule_follow_up(&mut self, after_ns: Time, number: u64) {
+        self.follow_ups.push((after_ns, number));
+    }
+
+    /// The released name of [`Self::schedule_follow_up`].
+    #[doc(hidden)]
     pub fn again(&mut self, after_ns: Time, number: u64) {
-        self.repeats.push((after_ns, number));
+        self.schedule_follow_up(after_ns, number)
     }
 
     /// The number of hosts that run the node under test. They come before the clients.
+    pub fn node_count(&self) -> usize {
+        self.world.env.hosts.node_indices().len()
+    }
+
+    /// The released name of [`Self::node_count`].
+    #[doc(hidden)]
     pub fn nodes(&self) -> usize {
-        self.world.env.hosts.nodes().len()
+        self.node_count()
     }
 
     /// The number of hosts, including clients.
-    pub fn hosts(&self) -> usize {
+    pub fn host_count(&self) -> usize {
         self.world.env.hosts.len()
     }
 
+    /// The released name of [`Self::host_count`].
+    #[doc(hidden)]
+    pub fn hosts(&self) -> usize {
+        self.host_count()
+    }
+
     /// A host's name.
-    pub fn name(&self, host: usize) -> String {
+    pub fn host_name(&self, host: usize) -> String {
         self.world.env.hosts[host].name().to_string()
+    }
+
+    /// The released name of [`Self::host_name`].
+    #[doc(hidden)]
+    pub fn name(&self, host: usize) -> String {
+        self.host_name(host)
     }
 
     /// The random generator for this action.
@@ -82,22 +111,40 @@ impl Control<'_> {
 
     /// Returns a generator that yields the same values at every step of this fault. The fault's end
     /// can thus repeat the choices of its start, even if the run has branched in between.
+    pub fn repeatable_rng(&self, name: &str) -> Rng {
+        let start_streams = self.world.env.faults.pre_branch_streams(self.plan_entry_index);
+        start_streams.unwrap_or(self.world.env.draws).stream(name, self.stream_key, 0)
+    }
+
+    /// The released name of [`Self::repeatable_rng`].
+    #[doc(hidden)]
     pub fn choice(&self, name: &str) -> Rng {
-        let start_streams = self.world.env.faults.pre_branch_streams(self.plan_entry);
-        start_streams.unwrap_or(self.world.env.draws).stream(name, self.key, 0)
+        self.repeatable_rng(name)
     }
 
     /// Emits a timeline event that a fault of this kind has ended on `hosts`. Use it if no other
     /// event shows the end.
-    pub fn over(&mut self, kind: &'static str, hosts: &[usize]) {
+    pub fn emit_fault_ended(&mut self, kind: &'static str, hosts: &[usize]) {
         for host in hosts {
-            self.world.env.outbox.push(*host, KernelEvent::FaultOver { kind });
+            self.world.env.event_outbox.push(*host, KernelEvent::FaultOver { kind });
         }
     }
 
+    /// The released name of [`Self::emit_fault_ended`].
+    #[doc(hidden)]
+    pub fn over(&mut self, kind: &'static str, hosts: &[usize]) {
+        self.emit_fault_ended(kind, hosts)
+    }
+
     /// Adds `count` to the number of effects that this fault has had.
+    pub fn add_effects(&mut self, count: u64) {
+        self.world.env.faults.add_effects(self.plan_entry_index, count);
+    }
+
+    /// The released name of [`Self::add_effects`].
+    #[doc(hidden)]
     pub fn effect(&mut self, count: u64) {
-        self.world.env.faults.add_effects(self.plan_entry, count);
+        self.add_effects(count)
     }
 
     /// The current virtual time.

@@ -4,38 +4,47 @@
 
 use host::unit::Size;
 
-use super::control::Control;
-use crate::model::latent::{Cause, DamageKind};
+use super::control::FaultControl;
+use crate::model::latent::{DamageCause, DamageKind};
 use crate::model::tolerance::Budget;
 
 pub use crate::model::latent::DamageVisibility;
 pub use crate::world::IoFaultKind;
 
-impl Control<'_> {
+impl FaultControl<'_> {
     /// Stalls the host's disk device. If the device is shared, all of its hosts stall.
     pub fn stall_disk(&mut self, host: usize) {
-        self.world.storage.device_mut(host).stall(&mut self.world.env, host, self.plan_entry);
+        self.world.storage.first_device_mut(host).stall(
+            &mut self.world.env,
+            host,
+            self.plan_entry_index,
+        );
     }
 
     /// Slows the host's disk device down by `factor`. If several faults overlap, the largest factor
     /// applies.
     pub fn slow_disk(&mut self, host: usize, factor: u64) {
-        self.world.storage.set_slowdown(&mut self.world.env, host, self.plan_entry, Some(factor));
+        self.world.storage.set_slowdown(
+            &mut self.world.env,
+            host,
+            self.plan_entry_index,
+            Some(factor),
+        );
     }
 
     /// Undoes this fault's `slow_disk`.
     pub fn unslow_disk(&mut self, host: usize) {
-        self.world.storage.set_slowdown(&mut self.world.env, host, self.plan_entry, None);
+        self.world.storage.set_slowdown(&mut self.world.env, host, self.plan_entry_index, None);
     }
 
     /// Fills the host's disk so that only `free` bytes remain.
     pub fn fill_disk(&mut self, host: usize, free: Size) {
-        self.world.storage.disk_mut(host).fill(self.plan_entry, free);
+        self.world.storage.disk_mut(host).limit_free_space(self.plan_entry_index, free);
     }
 
     /// Undoes this fault's `fill_disk`.
     pub fn unfill_disk(&mut self, host: usize) {
-        self.world.storage.disk_mut(host).unfill(self.plan_entry);
+        self.world.storage.disk_mut(host).lift_space_limit(self.plan_entry_index);
     }
 
     /// Undoes `stall_disk`.
@@ -46,95 +55,129 @@ impl Control<'_> {
     /// Injects an I/O fault into the host's operations on files whose names start with `prefix`. A
     /// fault that silently loses durable data needs room in the `[tolerates]` budget. Returns false
     /// if that budget spares the host.
-    pub fn io(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool {
-        if io_fault.loses_data_silently() && !self.try_admit(host, Budget::Forgets) {
+    pub fn inject_io_fault(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool {
+        if io_fault.loses_data_silently() && !self.try_admit_to_budget(host, Budget::Forgets) {
             return false;
         }
         self.world.storage.disk_mut(host).begin_io_fault(
             &self.world.env,
-            self.plan_entry,
-            self.key,
+            self.plan_entry_index,
+            self.stream_key,
             prefix,
             io_fault,
         );
         true
     }
 
-    /// Undoes this fault's `io`.
+    /// The released name of [`Self::inject_io_fault`].
+    #[doc(hidden)]
+    pub fn io(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool {
+        self.inject_io_fault(host, prefix, io_fault)
+    }
+
+    /// Undoes this fault's `inject_io_fault`.
+    pub fn clear_io_fault(&mut self, host: usize) {
+        self.world.storage.disk_mut(host).end_io_fault(self.plan_entry_index);
+    }
+
+    /// The released name of [`Self::clear_io_fault`].
+    #[doc(hidden)]
     pub fn no_io(&mut self, host: usize) {
-        self.world.storage.disk_mut(host).end_io_fault(self.plan_entry);
+        self.clear_io_fault(host)
     }
 
     /// Corrupts durable bytes at `places` locations in the host's files whose names start with
     /// `prefix`. Returns the number of locations, or 0 if `[tolerates]` spares the host or no data
     /// is eligible.
-    pub fn damage(&mut self, host: usize, prefix: &str, places: u64, how: Damage) -> u64 {
-        let sectors = self.world.storage.disk(host).corruptible(prefix, how.spares_end);
-        if sectors.is_empty() || !self.try_admit(host, Budget::Damages) {
+    pub fn corrupt_files(
+        &mut self,
+        host: usize,
+        prefix: &str,
+        places: u64,
+        how: CorruptionSpec,
+    ) -> u64 {
+        let sectors = self.world.storage.disk(host).corruptible_files(prefix, how.spares_end);
+        if sectors.is_empty() || !self.try_admit_to_budget(host, Budget::Damages) {
             return 0;
         }
         let env = &mut self.world.env;
-        let mut rng = env.draws.stream("damage", self.key, env.hosts.identity(host));
-        let cause = Cause { line: self.plan_entry, shows: how.shows, counts: DamageKind::Damaged };
+        let mut rng = env.draws.stream("damage", self.stream_key, env.hosts.rng_key(host));
+        let cause = DamageCause {
+            line: self.plan_entry_index,
+            shows: how.shows,
+            counts: DamageKind::Damaged,
+        };
         let disk = self.world.storage.disk_mut(host);
-        disk.corrupt(env, &sectors, places, how.unreadable, cause, &mut rng);
+        disk.corrupt_random_sectors(env, &sectors, places, how.unreadable, cause, &mut rng);
         places
+    }
+
+    /// The released name of [`Self::corrupt_files`].
+    #[doc(hidden)]
+    pub fn damage(&mut self, host: usize, prefix: &str, places: u64, how: CorruptionSpec) -> u64 {
+        self.corrupt_files(host, prefix, places, how)
     }
 
     /// Cuts the host's power and replaces its disk with an empty one. Returns false if
     /// `[tolerates]` spares the host. End the fault with `unwipe`.
     pub fn wipe_disk(&mut self, host: usize) -> bool {
-        if !self.try_admit(host, Budget::Forgets) {
+        if !self.try_admit_to_budget(host, Budget::Forgets) {
             return false;
         }
-        self.world.env.hosts[host].keep_down(self.plan_entry);
+        self.world.env.hosts[host].keep_down(self.plan_entry_index);
         let has_files = self.world.storage.disk(host).files().used() > 0;
-        let had_effect = self.world.env.hosts[host].is_live() || has_files;
+        let had_effect = self.world.env.hosts[host].has_process() || has_files;
         self.world.replace_disk(host, None);
-        self.world.storage.disk_mut(host).begin_wipe(self.plan_entry);
-        self.effect(u64::from(had_effect));
+        self.world.storage.disk_mut(host).begin_wipe(self.plan_entry_index);
+        self.add_effects(u64::from(had_effect));
         true
     }
 
     /// Boots the host if this fault wiped it.
     pub fn unwipe(&mut self, host: usize) {
-        if self.world.storage.disk_mut(host).end_wipe(self.plan_entry) {
+        if self.world.storage.disk_mut(host).end_wipe(self.plan_entry_index) {
             self.boot(host);
         }
     }
 
     /// Saves a copy of the durable contents of the host's disk. Returns false if `[tolerates]`
     /// spares the host.
-    pub fn copy_disk(&mut self, host: usize) -> bool {
-        let admitted = self.try_admit(host, Budget::Forgets);
+    pub fn snapshot_disk(&mut self, host: usize) -> bool {
+        let admitted = self.try_admit_to_budget(host, Budget::Forgets);
         if admitted {
-            self.world.storage.disk_mut(host).back_up(self.plan_entry);
+            self.world.storage.disk_mut(host).back_up(self.plan_entry_index);
         }
         admitted
     }
 
-    /// Cuts the host's power and reboots it with the disk that this fault saved with `copy_disk`.
+    /// The released name of [`Self::snapshot_disk`].
+    #[doc(hidden)]
+    pub fn copy_disk(&mut self, host: usize) -> bool {
+        self.snapshot_disk(host)
+    }
+
+    /// Cuts the host's power and reboots it with the disk that this fault saved with `snapshot_disk`.
     /// Does nothing if there is no copy.
     pub fn restore_disk(&mut self, host: usize) {
-        if let Some(files) = self.world.storage.disk_mut(host).take_backup(self.plan_entry) {
+        if let Some(files) = self.world.storage.disk_mut(host).take_backup(self.plan_entry_index) {
             self.world.replace_disk(host, Some(files));
-            self.effect(1);
+            self.add_effects(1);
             if !self.world.env.hosts[host].is_kept_down() {
-                self.world.boot(host);
+                self.world.boot_host(host);
             }
         }
     }
 
     /// Admits the host to a `[tolerates]` budget, or returns false if the budget is used up. A
     /// spared host is recorded, so that the output can explain why the fault had no effect.
-    fn try_admit(&mut self, host: usize, budget: Budget) -> bool {
-        self.world.env.faults.admit(self.plan_entry, host, budget)
+    fn try_admit_to_budget(&mut self, host: usize, budget: Budget) -> bool {
+        self.world.env.faults.try_charge_tolerance(self.plan_entry_index, host, budget)
     }
 }
 
-/// How `Control::damage` corrupts durable bytes.
+/// How `FaultControl::corrupt_files` corrupts durable bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Damage {
+pub struct CorruptionSpec {
     /// If true, reads of the range fail. Otherwise bits are flipped.
     pub unreadable: bool,
     /// Restricts the damage to data that was followed by several later fsyncs of the same file.

@@ -5,108 +5,108 @@
 
 use host::unit::Ratio;
 
-use super::control::Control;
+use super::control::FaultControl;
 use crate::Time;
-use crate::world::{Steal, Tearing};
+use crate::world::{CpuSteal, TornWriteParams};
 
-impl Control<'_> {
+impl FaultControl<'_> {
     /// Undoes this fault's `steal_cores`.
     pub fn return_cores(&mut self, host: usize) {
-        self.world.cpus.end_steal(&mut self.world.env, host, self.plan_entry);
+        self.world.cpus.end_steal(&mut self.world.env, host, self.plan_entry_index);
     }
 
     /// Stalls the host's thread `name`, so that none of its tasks is polled. The stall persists
     /// across reboots.
     pub fn stall_thread(&mut self, host: usize, name: &str) {
-        self.world.cpus.stall_thread(host, self.plan_entry, name);
+        self.world.cpus.stall_thread(host, self.plan_entry_index, name);
     }
 
     /// Undoes this fault's `stall_thread`.
     pub fn unstall_thread(&mut self, host: usize) {
-        self.world.cpus.unstall_thread(&mut self.world.env, host, self.plan_entry);
+        self.world.cpus.unstall_thread(&mut self.world.env, host, self.plan_entry_index);
     }
 
     /// Makes the host's clocks run fast by `ppm` parts per million, in addition to their normal
     /// drift. Overlapping faults add up.
     pub fn drift_clock(&mut self, host: usize, ppm: i64) {
-        self.world.clocks[host].drift(&mut self.world.env, self.plan_entry, ppm);
+        self.world.clocks[host].begin_drift(&mut self.world.env, self.plan_entry_index, ppm);
     }
 
     /// Undoes this fault's `drift_clock`.
     pub fn undrift_clock(&mut self, host: usize) {
-        self.world.clocks[host].undrift(&mut self.world.env, self.plan_entry);
+        self.world.clocks[host].end_drift(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Steps the host's wall clock by `ns` nanoseconds.
     pub fn step_clock(&mut self, host: usize, ns: i64) {
-        self.world.clocks[host].step(self.plan_entry, ns);
+        self.world.clocks[host].step_wall(self.plan_entry_index, ns);
     }
 
     /// Steps the host's wall clock back by the amount that this fault stepped it.
     pub fn unstep_clock(&mut self, host: usize) {
-        self.world.clocks[host].unstep(self.plan_entry);
+        self.world.clocks[host].undo_wall_step(self.plan_entry_index);
     }
 
     /// Toggles a step of the host's wall clock: steps it by `ns` nanoseconds, or back if this fault
     /// has already stepped it.
     pub fn strobe_clock(&mut self, host: usize, ns: i64) {
-        self.world.clocks[host].strobe(self.plan_entry, ns);
+        self.world.clocks[host].toggle_wall_step(self.plan_entry_index, ns);
     }
 
     /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.
     pub fn stop_clock(&mut self, host: usize) {
-        self.world.clocks[host].stop(&mut self.world.env, self.plan_entry);
+        self.world.clocks[host].stop(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Undoes this fault's `stop_clock`. The clocks never catch up on the time that they missed.
     pub fn unstop_clock(&mut self, host: usize) {
-        self.world.clocks[host].unstop(&mut self.world.env, self.plan_entry);
+        self.world.clocks[host].unstop(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Stops the host's timers while its clocks keep running, as in a system suspend. The timers
     /// resume when every fault that stopped them has ended.
     pub fn stop_timers(&mut self, host: usize) {
-        self.world.clocks[host].suspend(&mut self.world.env, self.plan_entry);
+        self.world.clocks[host].suspend(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Undoes this fault's `stop_timers`. Each timer then waits for its remaining time.
     pub fn start_timers(&mut self, host: usize) {
-        self.world.clocks[host].unsuspend(&mut self.world.env, self.plan_entry);
+        self.world.clocks[host].unsuspend(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Rounds the host's clock readings down to multiples of `step_ns`. If several faults overlap,
     /// the largest step applies.
     pub fn coarsen_clock(&mut self, host: usize, step_ns: Time) {
-        self.world.clocks[host].coarsen(&mut self.world.env, self.plan_entry, step_ns);
+        self.world.clocks[host].coarsen(&mut self.world.env, self.plan_entry_index, step_ns);
     }
 
     /// Undoes this fault's `coarsen_clock`.
     pub fn uncoarsen_clock(&mut self, host: usize) {
-        self.world.clocks[host].uncoarsen(&mut self.world.env, self.plan_entry);
+        self.world.clocks[host].uncoarsen(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Makes each new timer of the host fire late, by an independent random delay of up to `by_ns`.
     pub fn delay_timers(&mut self, host: usize, by_ns: Time) {
-        self.world.clocks[host].delay_timers(self.plan_entry, by_ns);
+        self.world.clocks[host].delay_timers(self.plan_entry_index, by_ns);
     }
 
     /// Undoes this fault's `delay_timers`. Timers that are already set keep their delay.
     pub fn undelay_timers(&mut self, host: usize) {
-        self.world.clocks[host].undelay_timers(self.plan_entry);
+        self.world.clocks[host].undelay_timers(self.plan_entry_index);
     }
 
     /// Kills the host's process. The page cache survives. The host stays down until every fault
     /// that keeps it down has ended.
     pub fn crash(&mut self, host: usize) {
-        self.world.env.hosts[host].keep_down(self.plan_entry);
-        let effects = self.world.crash(host);
-        self.effect(effects);
+        self.world.env.hosts[host].keep_down(self.plan_entry_index);
+        let effects = self.world.crash_process(host);
+        self.add_effects(effects);
     }
 
     /// Cuts the host's power. How much unsynced data survives is sampled, or read from the replayed
     /// plan.
     pub fn power_loss(&mut self, host: usize) {
-        self.lose_power(host, None);
+        self.apply_power_loss(host, None);
     }
 
     /// Like `power_loss`, but also tears the surviving unsynced data in sectors of `sector` bytes.
@@ -114,28 +114,33 @@ impl Control<'_> {
     /// probability `garbage`. Each torn sector counts as one effect, and so does the power loss
     /// itself.
     pub fn torn_power_loss(&mut self, host: usize, sector: u64, missing: Ratio, garbage: Ratio) {
-        let tearing = Tearing { sector, missing, garbage, key: self.key };
-        self.lose_power(host, Some(tearing));
+        let tearing = TornWriteParams {
+            sector_bytes: sector,
+            missing_ratio: missing,
+            garbage_ratio: garbage,
+            rng_key: self.stream_key,
+        };
+        self.apply_power_loss(host, Some(tearing));
     }
 
-    fn lose_power(&mut self, host: usize, tearing: Option<Tearing>) {
-        self.world.env.hosts[host].keep_down(self.plan_entry);
+    fn apply_power_loss(&mut self, host: usize, tearing: Option<TornWriteParams>) {
+        self.world.env.hosts[host].keep_down(self.plan_entry_index);
         let name = self.world.env.hosts[host].name();
-        let recorded = self.replay.as_ref().map(|record| {
+        let recorded = self.replayed_power_losses.as_ref().map(|record| {
             record.iter().find(|(host, _)| host == name).map_or(Vec::new(), |(_, s)| s.clone())
         });
         let (effects, survivors) =
             self.world.power_loss(host, &mut self.recorded_rng, recorded.as_deref(), tearing);
-        self.survivors.push((host, survivors));
-        self.effect(effects);
+        self.power_loss_outcomes.push((host, survivors));
+        self.add_effects(effects);
     }
 
     /// Stops keeping the host down and starts its node, unless another fault still keeps it down. A
     /// node that is still stopping is started once it has stopped. Does nothing if this fault was
     /// not keeping the host down.
     pub fn boot(&mut self, host: usize) {
-        if self.world.env.hosts[host].allow_start(self.plan_entry) {
-            self.world.boot(host);
+        if self.world.env.hosts[host].allow_start(self.plan_entry_index) {
+            self.world.boot_host(host);
         }
     }
 
@@ -144,7 +149,7 @@ impl Control<'_> {
     /// node is restarted if the panic ends it.
     pub fn panic_task(&mut self, host: usize, name: &str) -> Option<&'static str> {
         let scheduler = &mut self.world.env.scheduler;
-        let candidates = scheduler.tasks_of(host).map(|id| (scheduler.task(id).name(), id));
+        let candidates = scheduler.live_tasks_of(host).map(|id| (scheduler.task(id).name(), id));
         let mut candidates: Vec<(&'static str, u64)> =
             candidates.filter(|(task_name, _)| name.is_empty() || *task_name == name).collect();
         candidates.sort_unstable();
@@ -157,40 +162,47 @@ impl Control<'_> {
         let task_name = names[self.action_rng.below(names.len() as u64) as usize];
         candidates.retain(|(name, _)| *name == task_name);
         let (_, id) = candidates[self.action_rng.below(candidates.len() as u64) as usize];
-        scheduler.task_mut(id).inject_panic(self.plan_entry);
+        scheduler.task_mut(id).inject_panic(self.plan_entry_index);
         Some(task_name)
     }
 
     /// Cancels this fault's `panic_task` for tasks of the host that have not panicked yet.
+    pub fn cancel_task_panics(&mut self, host: usize) {
+        self.world.env.scheduler.cancel_injected_panics(host, self.plan_entry_index);
+    }
+
+    /// The released name of [`Self::cancel_task_panics`].
+    #[doc(hidden)]
     pub fn spare_tasks(&mut self, host: usize) {
-        self.world.env.scheduler.cancel_injected_panics(host, self.plan_entry);
+        self.cancel_task_panics(host)
     }
 
     /// Takes away the fraction `share` of the host's CPU time (steal time), in quanta of
     /// `quantum_ns`.
     pub fn steal_cores(&mut self, host: usize, share: Ratio, quantum_ns: Time) {
-        let steal = Steal { fraction: share, quantum_ns: quantum_ns.max(1), key: self.key };
-        self.world.cpus.begin_steal(&mut self.world.env, host, self.plan_entry, steal);
+        let steal =
+            CpuSteal { fraction: share, quantum_ns: quantum_ns.max(1), rng_key: self.stream_key };
+        self.world.cpus.begin_steal(&mut self.world.env, host, self.plan_entry_index, steal);
     }
 
     /// Requests a graceful stop of the node. Once stopped, it stays down until every fault that
     /// keeps it down has ended. End this fault with `boot`. A stop that the node completes by
     /// itself counts as an effect.
     pub fn stop(&mut self, host: usize) {
-        self.world.env.hosts[host].keep_down(self.plan_entry);
-        self.world.env.request_stop(host, self.plan_entry);
+        self.world.env.hosts[host].keep_down(self.plan_entry_index);
+        self.world.env.request_stop(host, self.plan_entry_index);
     }
 
     /// Pauses the host's process. Its connections and its disk keep working.
     pub fn pause(&mut self, host: usize) {
-        self.world.env.hosts[host].add_pause();
-        self.world.pause(host, self.plan_entry);
+        self.world.env.hosts[host].add_pause_fault();
+        self.world.pause_process(host, self.plan_entry_index);
     }
 
     /// Resumes the host's process, unless another fault still keeps it paused.
     pub fn resume(&mut self, host: usize) {
-        if self.world.env.hosts[host].remove_pause() {
-            self.world.resume(host);
+        if self.world.env.hosts[host].remove_pause_fault() {
+            self.world.resume_process(host);
         }
     }
 }

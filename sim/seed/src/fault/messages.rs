@@ -4,29 +4,41 @@
 
 use host::unit::{Rate, Ratio};
 
-use super::control::Control;
+use super::control::FaultControl;
 use crate::world::{MessageFault, MessageFaultKind};
 
-impl Control<'_> {
+impl FaultControl<'_> {
     /// Limits the rate at which the host's process reads from its connections. A rate of zero stops
     /// reads. If several faults overlap, the lowest rate applies.
     pub fn slow_reader(&mut self, host: usize, rate: Rate) {
-        self.world.network.set_read_rate(&mut self.world.env, host, self.plan_entry, Some(rate));
+        self.world.network.set_read_rate(
+            &mut self.world.env,
+            host,
+            self.plan_entry_index,
+            Some(rate),
+        );
     }
 
     /// Undoes this fault's `slow_reader`.
     pub fn unslow_reader(&mut self, host: usize) {
-        self.world.network.set_read_rate(&mut self.world.env, host, self.plan_entry, None);
+        self.world.network.set_read_rate(&mut self.world.env, host, self.plan_entry_index, None);
     }
 
     /// Ends one of this fault's actions (duplicate, delay, corrupt or drop) on messages from `from`
     /// to `to`.
+    pub fn end_message_fault(&mut self, from: usize, to: usize) {
+        self.world.network.end_message_fault((from, to), self.plan_entry_index);
+    }
+
+    /// The released name of [`Self::end_message_fault`].
+    #[doc(hidden)]
     pub fn spare_frames(&mut self, from: usize, to: usize) {
-        self.world.network.end_message_fault((from, to), self.plan_entry);
+        self.end_message_fault(from, to)
     }
 
     fn begin_message_fault(&mut self, from: usize, to: usize, kind: MessageFaultKind) {
-        let fault = MessageFault { plan_entry: self.plan_entry, key: self.key, kind };
+        let fault =
+            MessageFault { plan_entry: self.plan_entry_index, rng_key: self.stream_key, kind };
         self.world.network.begin_message_fault((from, to), fault);
     }
 
@@ -37,25 +49,37 @@ impl Control<'_> {
         self.begin_message_fault(
             from,
             to,
-            MessageFaultKind::Duplicate { fraction: share, within_ns },
+            MessageFaultKind::Duplicate { fraction: share, max_delay_ns: within_ns },
         );
     }
 
     /// Delays the fraction `share` of datagrams, and of whole streams, by up to `by_ns`.
     pub fn delay_frames(&mut self, from: usize, to: usize, share: Ratio, by_ns: u64) {
-        self.begin_message_fault(from, to, MessageFaultKind::Delay { fraction: share, by_ns });
+        self.begin_message_fault(
+            from,
+            to,
+            MessageFaultKind::Delay { fraction: share, max_delay_ns: by_ns },
+        );
     }
 
     /// Corrupts the fraction `share` of messages in transit. The link layer detects the fraction
     /// `caught` of those and drops them, and a stream then retransmits them. The rest arrive with
     /// one byte changed.
     pub fn damage_frames(&mut self, from: usize, to: usize, share: Ratio, caught: Ratio) {
-        self.begin_message_fault(from, to, MessageFaultKind::Corrupt { fraction: share, caught });
+        self.begin_message_fault(
+            from,
+            to,
+            MessageFaultKind::Corrupt { fraction: share, detected_fraction: caught },
+        );
     }
 
     /// Drops the fraction `share` of the messages of `class`, even from the middle of a stream.
     pub fn drop_class(&mut self, from: usize, to: usize, class: &str, share: Ratio) {
-        let class = self.world.network.class_id(class);
-        self.begin_message_fault(from, to, MessageFaultKind::Drop { class, fraction: share });
+        let class = self.world.network.intern_message_class(class);
+        self.begin_message_fault(
+            from,
+            to,
+            MessageFaultKind::Drop { class_id: class, fraction: share },
+        );
     }
 }

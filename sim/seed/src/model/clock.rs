@@ -24,41 +24,48 @@ const DRIFT_RANGE_PPM: std::ops::RangeInclusive<i64> = -999_999..=1_000_000_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostClock {
     /// The wall clock's current error in nanoseconds, excluding drift.
-    offset: i64,
+    wall_offset_ns: i64,
     drift_ppm: i64,
     /// The monotonic clock's reading at virtual time zero.
-    mono_origin: u64,
+    mono_at_start_ns: u64,
     /// A correct wall clock's reading at virtual time zero.
-    wall_base: u64,
-    /// The virtual time of the last change of drift. `mono` and `fraction` (in millionths of a
+    wall_at_start_ns: u64,
+    /// The virtual time of the last change of drift. `anchor_mono_ns` and `anchor_mono_fraction` (in millionths of a
     /// nanosecond) are the monotonic clock's reading at that time.
-    since: Time,
-    mono: u64,
-    fraction: u64,
+    anchor_time: Time,
+    anchor_mono_ns: u64,
+    anchor_mono_fraction: u64,
     /// Whether the oscillator is stopped.
-    stopped: bool,
-    /// The total monotonic time spent in completed suspends. `suspended_at` is the monotonic
+    is_stopped: bool,
+    /// The total monotonic time spent in completed suspends. `suspend_start_mono` is the monotonic
     /// reading at the start of the current suspend, if any.
     suspended_ns: u64,
-    suspended_at: Option<u64>,
+    suspend_start_mono: Option<u64>,
 }
 
 impl HostClock {
     /// Creates clocks without drift, with the wall clock `offset` nanoseconds ahead.
-    pub fn new(mono_origin: u64, wall_base: u64, offset: i64) -> HostClock {
-        let mono = mono_origin;
-        HostClock { offset, mono_origin, wall_base, mono, ..HostClock::default() }
+    pub fn new(mono_at_start_ns: u64, wall_at_start_ns: u64, offset: i64) -> HostClock {
+        let anchor_mono_ns = mono_at_start_ns;
+        HostClock {
+            wall_offset_ns: offset,
+            mono_at_start_ns,
+            wall_at_start_ns,
+            anchor_mono_ns,
+            ..HostClock::default()
+        }
     }
 
     /// The monotonic clock's reading at `now`.
     pub fn mono(&self, now: Time) -> Mono {
-        Mono(self.read(now).0)
+        Mono(self.mono_with_fraction(now).0)
     }
 
     /// The wall clock's reading at `now`, never before 1970.
     pub fn wall(&self, now: Time) -> Wall {
-        let correct = u128::from(self.wall_base) + u128::from(self.read(now).0 - self.mono_origin);
-        let reading = correct as i128 + i128::from(self.offset);
+        let correct = u128::from(self.wall_at_start_ns)
+            + u128::from(self.mono_with_fraction(now).0 - self.mono_at_start_ns);
+        let reading = correct as i128 + i128::from(self.wall_offset_ns);
         Wall(u64::try_from(reading.max(0)).unwrap_or(u64::MAX))
     }
 
@@ -69,13 +76,15 @@ impl HostClock {
         if mono == Mono::NEVER {
             return Time::MAX;
         }
-        let Some(ahead) = mono.0.checked_sub(self.mono) else { return self.since };
-        if self.stopped {
-            return if ahead == 0 { self.since } else { Time::MAX };
+        let Some(ahead) = mono.0.checked_sub(self.anchor_mono_ns) else { return self.anchor_time };
+        if self.is_stopped {
+            return if ahead == 0 { self.anchor_time } else { Time::MAX };
         }
         let millionths = u128::from(ahead) * u128::from(MILLION);
-        let ns = millionths.saturating_sub(u128::from(self.fraction)).div_ceil(self.rate());
-        self.since.saturating_add(u64::try_from(ns).unwrap_or(u64::MAX))
+        let ns = millionths
+            .saturating_sub(u128::from(self.anchor_mono_fraction))
+            .div_ceil(self.tick_rate_ppm());
+        self.anchor_time.saturating_add(u64::try_from(ns).unwrap_or(u64::MAX))
     }
 
     /// How much the clocks run fast, in parts per million.
@@ -85,65 +94,100 @@ impl HostClock {
 
     /// Sets the drift from `now` on. Deadlines obtained from `true_time` must be recomputed.
     pub fn set_drift(&mut self, now: Time, ppm: i64) {
-        (self.mono, self.fraction) = self.read(now);
-        self.since = now;
+        (self.anchor_mono_ns, self.anchor_mono_fraction) = self.mono_with_fraction(now);
+        self.anchor_time = now;
         self.drift_ppm = ppm.clamp(*DRIFT_RANGE_PPM.start(), *DRIFT_RANGE_PPM.end());
     }
 
     /// Stops both clocks at `now`. Deadlines obtained from `true_time` must be recomputed.
     pub fn stop(&mut self, now: Time) {
-        (self.mono, self.fraction) = self.read(now);
-        (self.since, self.stopped) = (now, true);
+        (self.anchor_mono_ns, self.anchor_mono_fraction) = self.mono_with_fraction(now);
+        (self.anchor_time, self.is_stopped) = (now, true);
     }
 
     /// Restarts stopped clocks from their last reading. Timer deadlines must be recomputed.
-    pub fn go_on(&mut self, now: Time) {
-        if std::mem::replace(&mut self.stopped, false) {
-            self.since = now;
+    pub fn restart(&mut self, now: Time) {
+        if std::mem::replace(&mut self.is_stopped, false) {
+            self.anchor_time = now;
         }
     }
 
+    /// The released name of [`Self::restart`].
+    #[doc(hidden)]
+    pub fn go_on(&mut self, now: Time) {
+        self.restart(now)
+    }
+
     /// Suspends the host. Timer deadlines must be recomputed.
+    pub fn suspend(&mut self, now: Time) {
+        let mono = self.mono_with_fraction(now).0;
+        self.suspend_start_mono.get_or_insert(mono);
+    }
+
+    /// The released name of [`Self::suspend`].
+    #[doc(hidden)]
     pub fn fall_asleep(&mut self, now: Time) {
-        let mono = self.read(now).0;
-        self.suspended_at.get_or_insert(mono);
+        self.suspend(now)
     }
 
     /// Resumes the host from a suspend. Timer deadlines must be recomputed.
+    pub fn resume(&mut self, now: Time) {
+        self.suspended_ns = self.total_suspended_ns(now);
+        self.suspend_start_mono = None;
+    }
+
+    /// The released name of [`Self::resume`].
+    #[doc(hidden)]
     pub fn wake(&mut self, now: Time) {
-        self.suspended_ns = self.slept(now);
-        self.suspended_at = None;
+        self.resume(now)
     }
 
     /// The total monotonic time that the host has spent suspended, in nanoseconds.
+    pub fn total_suspended_ns(&self, now: Time) -> u64 {
+        self.suspended_ns
+            + self.suspend_start_mono.map_or(0, |since| self.mono_with_fraction(now).0 - since)
+    }
+
+    /// The released name of [`Self::total_suspended_ns`].
+    #[doc(hidden)]
     pub fn slept(&self, now: Time) -> u64 {
-        self.suspended_ns + self.suspended_at.map_or(0, |since| self.read(now).0 - since)
+        self.total_suspended_ns(now)
     }
 
     /// Whether the host is suspended.
+    pub fn is_suspended(&self) -> bool {
+        self.suspend_start_mono.is_some()
+    }
+
+    /// The released name of [`Self::is_suspended`].
+    #[doc(hidden)]
     pub fn is_asleep(&self) -> bool {
-        self.suspended_at.is_some()
+        self.is_suspended()
     }
 
     /// Steps the wall clock by `delta` nanoseconds.
     pub fn step_wall(&mut self, delta: i64) {
-        self.offset = self.offset.saturating_add(delta);
+        self.wall_offset_ns = self.wall_offset_ns.saturating_add(delta);
     }
 
-    fn rate(&self) -> u128 {
+    fn tick_rate_ppm(&self) -> u128 {
         u128::from(MILLION.saturating_add_signed(self.drift_ppm))
     }
 
     /// Returns the monotonic clock's reading as nanoseconds and millionths of a nanosecond. A time
     /// before the last change of drift is treated as the time of that change.
-    fn read(&self, now: Time) -> (u64, u64) {
-        let elapsed = if self.stopped { 0 } else { u128::from(now.saturating_sub(self.since)) };
-        let millionths = elapsed * self.rate() + u128::from(self.fraction);
+    fn mono_with_fraction(&self, now: Time) -> (u64, u64) {
+        let elapsed =
+            if self.is_stopped { 0 } else { u128::from(now.saturating_sub(self.anchor_time)) };
+        let millionths = elapsed * self.tick_rate_ppm() + u128::from(self.anchor_mono_fraction);
         // For the first five hours the value fits in 64 bits, which avoids a 128-bit division.
         if let Ok(millionths) = u64::try_from(millionths) {
-            return (self.mono.saturating_add(millionths / MILLION), millionths % MILLION);
+            return (
+                self.anchor_mono_ns.saturating_add(millionths / MILLION),
+                millionths % MILLION,
+            );
         }
         let ns = u64::try_from(millionths / u128::from(MILLION)).unwrap_or(u64::MAX);
-        (self.mono.saturating_add(ns), (millionths % u128::from(MILLION)) as u64)
+        (self.anchor_mono_ns.saturating_add(ns), (millionths % u128::from(MILLION)) as u64)
     }
 }

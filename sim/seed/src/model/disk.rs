@@ -64,35 +64,40 @@ impl DiskParams {
     /// Device time to fsync a file with `file_dirty_bytes` dirty bytes. `sample` selects the flush
     /// latency.
     pub fn sync_demand(&self, file_dirty_bytes: u64, sample: u64) -> u64 {
-        self.device_write_demand(file_dirty_bytes).saturating_add(self.sync.at(sample))
+        self.device_write_demand(file_dirty_bytes).saturating_add(self.sync.sample_ns(sample))
     }
 }
 
 #[derive(Debug, Default)]
 struct DirtyFile {
-    dirty: u64,
+    dirty_bytes: u64,
     /// Bytes that are being written to the device.
-    in_flight: u64,
-    oldest: Time,
+    in_flight_bytes: u64,
+    dirty_since: Time,
 }
 
 /// Tracks a host's dirty bytes: those written to the page cache but not yet to the device.
 #[derive(Debug, Default)]
-pub struct Cache {
-    limit: u64,
+pub struct DirtyPageTracker {
+    dirty_limit_bytes: u64,
     writeback_after_ns: u64,
     files: BTreeMap<FileNo, DirtyFile>,
     /// The files with dirty bytes, ordered by when their oldest dirty byte was written.
-    by_age: BTreeSet<(Time, FileNo)>,
-    total: u64,
-    in_flight: u64,
+    files_by_dirty_age: BTreeSet<(Time, FileNo)>,
+    dirty_and_in_flight_bytes: u64,
+    in_flight_bytes: u64,
 }
 
-impl Cache {
+impl DirtyPageTracker {
     /// Creates a cache with no dirty bytes.
-    pub fn new(params: &DiskParams) -> Cache {
-        let limit = if params.dirty_limit.0 == 0 { u64::MAX } else { params.dirty_limit.0 };
-        Cache { limit, writeback_after_ns: params.writeback_after_ns, ..Cache::default() }
+    pub fn new(params: &DiskParams) -> DirtyPageTracker {
+        let dirty_limit_bytes =
+            if params.dirty_limit.0 == 0 { u64::MAX } else { params.dirty_limit.0 };
+        DirtyPageTracker {
+            dirty_limit_bytes,
+            writeback_after_ns: params.writeback_after_ns,
+            ..DirtyPageTracker::default()
+        }
     }
 
     /// Records a write of `bytes` to the cache.
@@ -101,86 +106,110 @@ impl Cache {
             return;
         }
         let state = self.files.entry(file).or_default();
-        if state.dirty == 0 {
-            state.oldest = now;
-            self.by_age.insert((now, file));
+        if state.dirty_bytes == 0 {
+            state.dirty_since = now;
+            self.files_by_dirty_age.insert((now, file));
         }
-        state.dirty += bytes;
-        self.total += bytes;
+        state.dirty_bytes += bytes;
+        self.dirty_and_in_flight_bytes += bytes;
     }
 
     /// Marks all dirty bytes of a file as in flight, for an fsync or a write-back, and returns
-    /// their number. Call `landed` when the device has written them.
-    pub fn take(&mut self, file: FileNo) -> u64 {
+    /// their number. Call `finish_writeback` when the device has written them.
+    pub fn start_writeback(&mut self, file: FileNo) -> u64 {
         let Some(state) = self.files.get_mut(&file) else { return 0 };
-        let bytes = std::mem::take(&mut state.dirty);
+        let bytes = std::mem::take(&mut state.dirty_bytes);
         if bytes > 0 {
-            self.by_age.remove(&(state.oldest, file));
+            self.files_by_dirty_age.remove(&(state.dirty_since, file));
         }
-        state.in_flight += bytes;
-        self.in_flight += bytes;
+        state.in_flight_bytes += bytes;
+        self.in_flight_bytes += bytes;
         bytes
+    }
+
+    /// The released name of [`Self::start_writeback`].
+    #[doc(hidden)]
+    pub fn take(&mut self, file: FileNo) -> u64 {
+        self.start_writeback(file)
     }
 
     /// Records that `bytes` in-flight bytes have reached the device. A larger number than is in
     /// flight is clamped.
-    pub fn landed(&mut self, file: FileNo, bytes: u64) {
+    pub fn finish_writeback(&mut self, file: FileNo, bytes: u64) {
         let Some(state) = self.files.get_mut(&file) else { return };
-        let bytes = bytes.min(state.in_flight);
-        state.in_flight -= bytes;
-        self.in_flight -= bytes;
-        self.total -= bytes;
-        if state.in_flight == 0 && state.dirty == 0 {
+        let bytes = bytes.min(state.in_flight_bytes);
+        state.in_flight_bytes -= bytes;
+        self.in_flight_bytes -= bytes;
+        self.dirty_and_in_flight_bytes -= bytes;
+        if state.in_flight_bytes == 0 && state.dirty_bytes == 0 {
             self.files.remove(&file);
         }
+    }
+
+    /// The released name of [`Self::finish_writeback`].
+    #[doc(hidden)]
+    pub fn landed(&mut self, file: FileNo, bytes: u64) {
+        self.finish_writeback(file, bytes)
     }
 
     /// Discards the dirty bytes of a file that no longer exists.
     pub fn forget(&mut self, file: FileNo) {
         let Some(state) = self.files.remove(&file) else { return };
-        self.by_age.remove(&(state.oldest, file));
-        self.in_flight -= state.in_flight;
-        self.total -= state.dirty + state.in_flight;
+        self.files_by_dirty_age.remove(&(state.dirty_since, file));
+        self.in_flight_bytes -= state.in_flight_bytes;
+        self.dirty_and_in_flight_bytes -= state.dirty_bytes + state.in_flight_bytes;
     }
 
     /// Discards all dirty bytes, as a power loss does.
     pub fn clear(&mut self) {
-        *self = Cache {
-            limit: self.limit,
+        *self = DirtyPageTracker {
+            dirty_limit_bytes: self.dirty_limit_bytes,
             writeback_after_ns: self.writeback_after_ns,
-            ..Cache::default()
+            ..DirtyPageTracker::default()
         };
     }
 
     /// The dirty bytes of a file that are not yet in flight.
     pub fn dirty(&self, file: FileNo) -> u64 {
-        self.files.get(&file).map_or(0, |state| state.dirty)
+        self.files.get(&file).map_or(0, |state| state.dirty_bytes)
     }
 
     /// The bytes of a file that are in flight to the device. An fsync must wait for them.
+    pub fn in_flight_bytes(&self, file: FileNo) -> u64 {
+        self.files.get(&file).map_or(0, |state| state.in_flight_bytes)
+    }
+
+    /// The released name of [`Self::in_flight_bytes`].
+    #[doc(hidden)]
     pub fn flying(&self, file: FileNo) -> u64 {
-        self.files.get(&file).map_or(0, |state| state.in_flight)
+        self.in_flight_bytes(file)
     }
 
     /// All bytes that are not on the device yet, including those in flight.
     pub fn total(&self) -> u64 {
-        self.total
+        self.dirty_and_in_flight_bytes
     }
 
     /// When the oldest dirty byte that is not in flight was written.
     pub fn oldest(&self) -> Option<Time> {
-        self.by_age.first().map(|age| age.0)
+        self.files_by_dirty_age.first().map(|age| age.0)
     }
 
     /// The number of bytes over the dirty limit, or `None` if writers need not block.
+    pub fn bytes_over_limit(&self) -> Option<u64> {
+        self.dirty_and_in_flight_bytes.checked_sub(self.dirty_limit_bytes).filter(|over| *over > 0)
+    }
+
+    /// The released name of [`Self::bytes_over_limit`].
+    #[doc(hidden)]
     pub fn throttle(&self) -> Option<u64> {
-        self.total.checked_sub(self.limit).filter(|over| *over > 0)
+        self.bytes_over_limit()
     }
 
     /// Returns the file to write back now: the one with the oldest dirty byte, if that byte has
     /// expired or the cache is over half of its dirty limit.
     pub fn writeback_due(&self, now: Time) -> Option<FileNo> {
-        let (oldest, file) = *self.by_age.first()?;
+        let (oldest, file) = *self.files_by_dirty_age.first()?;
         let old = oldest.saturating_add(self.writeback_after_ns) <= now;
         (old || self.is_over_background_limit()).then_some(file)
     }
@@ -197,10 +226,12 @@ impl Cache {
 
     /// Whether the dirty bytes that are not in flight exceed half of the limit.
     fn is_over_background_limit(&self) -> bool {
-        self.total - self.in_flight > self.limit / 2
+        self.dirty_and_in_flight_bytes - self.in_flight_bytes > self.dirty_limit_bytes / 2
     }
 }
 
 // Released names.
+#[doc(hidden)]
+pub use self::DirtyPageTracker as Cache;
 #[doc(hidden)]
 pub use self::DiskParams as DiskLaw;

@@ -17,39 +17,39 @@ pub(crate) type ExtentList = Vec<(u64, Bytes)>;
 /// Non-overlapping, non-empty slices by their offset.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extents {
-    map: BTreeMap<u64, Bytes>,
-    bytes: u64,
+    by_offset: BTreeMap<u64, Bytes>,
+    stored_bytes: u64,
 }
 
-fn end_of(at: u64, part: &Bytes) -> u64 {
+fn extent_end(at: u64, part: &Bytes) -> u64 {
     at + part.len() as u64
 }
 
 impl Extents {
     /// The number of stored bytes, excluding holes.
-    pub fn bytes(&self) -> u64 {
-        self.bytes
+    pub fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
     }
 
     /// Inserts a slice at `at`. The range must be empty.
-    pub fn put(&mut self, at: u64, part: Bytes) {
+    pub fn insert(&mut self, at: u64, part: Bytes) {
         if !part.is_empty() {
-            self.bytes += part.len() as u64;
-            self.map.insert(at, part);
+            self.stored_bytes += part.len() as u64;
+            self.by_offset.insert(at, part);
         }
     }
 
     /// Inserts extents, such as those that `remove_range` returned. Their ranges must be empty.
-    pub fn put_all(&mut self, extents: ExtentList) {
+    pub fn insert_all(&mut self, extents: ExtentList) {
         for (at, part) in extents {
-            self.put(at, part);
+            self.insert(at, part);
         }
     }
 
     /// Inserts all slices of a rope, starting at `at`. The range must be empty.
-    pub fn put_rope(&mut self, mut at: u64, rope: &Chunks) {
+    pub fn insert_chunks(&mut self, mut at: u64, rope: &Chunks) {
         for part in rope.parts() {
-            self.put(at, part.clone());
+            self.insert(at, part.clone());
             at += part.len() as u64;
         }
     }
@@ -57,28 +57,31 @@ impl Extents {
     /// Removes and returns everything in `from..to`.
     pub fn remove_range(&mut self, from: u64, to: u64) -> ExtentList {
         if from >= to
-            || self.map.last_key_value().is_none_or(|(at, last)| end_of(*at, last) <= from)
+            || self
+                .by_offset
+                .last_key_value()
+                .is_none_or(|(at, last)| extent_end(*at, last) <= from)
         {
             return ExtentList::new();
         }
-        self.split(from);
-        self.split(to);
-        let removed: ExtentList = self.map.extract_if(from..to, |_, _| true).collect();
-        self.bytes -= total_len(&removed);
+        self.split_at(from);
+        self.split_at(to);
+        let removed: ExtentList = self.by_offset.extract_if(from..to, |_, _| true).collect();
+        self.stored_bytes -= total_extent_bytes(&removed);
         removed
     }
 
     /// The number of stored bytes in `from..to`.
-    pub fn covered(&self, from: u64, to: u64) -> u64 {
-        self.pieces(from, to).map(|(_, piece)| piece.len() as u64).sum()
+    pub fn stored_bytes_in(&self, from: u64, to: u64) -> u64 {
+        self.slices_in_range(from, to).map(|(_, piece)| piece.len() as u64).sum()
     }
 
     /// The slices that overlap `from..to`, trimmed to that range.
-    pub fn pieces(&self, from: u64, to: u64) -> impl Iterator<Item = (u64, Bytes)> + '_ {
-        let start = self.map.range(..=from).next_back().map_or(from, |(at, _)| *at);
-        self.map.range(start..to.max(start)).filter_map(move |(&at, part)| {
+    pub fn slices_in_range(&self, from: u64, to: u64) -> impl Iterator<Item = (u64, Bytes)> + '_ {
+        let start = self.by_offset.range(..=from).next_back().map_or(from, |(at, _)| *at);
+        self.by_offset.range(start..to.max(start)).filter_map(move |(&at, part)| {
             let a = at.max(from);
-            let b = end_of(at, part).min(to);
+            let b = extent_end(at, part).min(to);
             (a < b).then(|| (a, part.slice((a - at) as usize..(b - at) as usize)))
         })
     }
@@ -87,9 +90,9 @@ impl Extents {
     pub fn read(&self, from: u64, to: u64) -> Chunks {
         let mut out = Chunks::new();
         let mut at = from;
-        for (start, piece) in self.pieces(from, to) {
+        for (start, piece) in self.slices_in_range(from, to) {
             push_zeroes(&mut out, start - at);
-            at = end_of(start, &piece);
+            at = extent_end(start, &piece);
             out.push(piece);
         }
         push_zeroes(&mut out, to.saturating_sub(at));
@@ -97,11 +100,11 @@ impl Extents {
     }
 
     /// Splits the extent that spans `at`, if there is one.
-    fn split(&mut self, at: u64) {
-        let Some((&start, part)) = self.map.range_mut(..at).next_back() else { return };
-        if end_of(start, part) > at {
+    fn split_at(&mut self, at: u64) {
+        let Some((&start, part)) = self.by_offset.range_mut(..at).next_back() else { return };
+        if extent_end(start, part) > at {
             let right = part.split_off((at - start) as usize);
-            self.map.insert(at, right);
+            self.by_offset.insert(at, right);
         }
     }
 }
@@ -115,6 +118,6 @@ fn push_zeroes(out: &mut Chunks, mut count: u64) {
 }
 
 /// The total number of bytes in a list of extents.
-pub(crate) fn total_len(extents: &ExtentList) -> u64 {
+pub(crate) fn total_extent_bytes(extents: &ExtentList) -> u64 {
     extents.iter().map(|(_, part)| part.len() as u64).sum()
 }

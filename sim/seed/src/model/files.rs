@@ -24,8 +24,8 @@ use std::ops::Bound;
 use host::unit::Size;
 use host::{Chunks, OpenMode};
 
-pub use super::inode::Sector;
-use super::inode::{Inode, Tear};
+pub use super::inode::SectorOutcome;
+use super::inode::{Inode, SectorTearing};
 use super::latent::DamageVisibility;
 
 mod damage_report;
@@ -43,7 +43,7 @@ use entry::JournalEntry;
 pub struct SyncMark {
     /// The file being fsynced, or `None` for the directory.
     file: Option<FileNo>,
-    mark: u64,
+    log_position: u64,
 }
 
 /// How much of one file's unsynced data survived a power loss. An empty path stands for the
@@ -60,53 +60,53 @@ pub struct Survivor {
 
 /// A callback that decides the outcome of a sector that was in flight at a power loss, given its
 /// file's name and its sector number.
-pub type Fates<'a> = dyn FnMut(&str, u64) -> Sector + 'a;
+pub type SectorOutcomeFn<'a> = dyn FnMut(&str, u64) -> SectorOutcome + 'a;
 
 /// The files of one host.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
-    capacity: u64,
-    /// A limit below `capacity`, set while a fault fills the disk.
-    limit: Option<u64>,
-    used: u64,
+    capacity_bytes: u64,
+    /// A limit below `capacity_bytes`, set while a fault fills the disk.
+    fault_limit_bytes: Option<u64>,
+    used_bytes: u64,
     inodes: BTreeMap<FileNo, Inode>,
-    names: BTreeMap<String, FileNo>,
-    journal: Vec<JournalEntry>,
+    dir_entries: BTreeMap<String, FileNo>,
+    dir_journal: Vec<JournalEntry>,
     /// The sequence number of the journal's first operation.
-    journal_first: u64,
+    journal_first_seq: u64,
     /// The journal position up to which directory fsyncs have falsely reported success.
-    journal_acked: u64,
-    next_file: FileNo,
+    falsely_acked_seq: u64,
+    next_file_no: FileNo,
     /// The damage that has become visible since the last `take_toll`.
-    damage: DamageReport,
+    pending_damage_report: DamageReport,
     /// Whether any file has a range that is unreadable or differs from what was acknowledged as
     /// durable.
     has_bad_ranges: bool,
 }
 
-fn error<T>(kind: ErrorKind, message: String) -> io::Result<T> {
+fn io_error<T>(kind: ErrorKind, message: String) -> io::Result<T> {
     Err(io::Error::new(kind, message))
 }
 
 impl Files {
     /// Creates an empty file system.
     pub fn new(capacity: Size) -> Files {
-        Files { capacity: capacity.0, next_file: 1, ..Files::default() }
+        Files { capacity_bytes: capacity.0, next_file_no: 1, ..Files::default() }
     }
 
     /// Opens a file. Each call needs a matching `close`.
     pub fn open(&mut self, path: &str, mode: OpenMode) -> io::Result<FileNo> {
         if path.is_empty() {
-            return error(ErrorKind::InvalidInput, "a file needs a name".into());
+            return io_error(ErrorKind::InvalidInput, "a file needs a name".into());
         }
-        let file = match (self.names.get(path), mode) {
+        let file = match (self.dir_entries.get(path), mode) {
             (Some(&file), OpenMode::Fresh) => {
-                self.change(file, |inode| inode.truncate(0))?;
+                self.modify_inode(file, |inode| inode.truncate(0))?;
                 file
             }
             (Some(&file), _) => file,
             (None, OpenMode::Existing) => {
-                return error(ErrorKind::NotFound, not_found_message(path));
+                return io_error(ErrorKind::NotFound, not_found_message(path));
             }
             (None, _) => self.create(path),
         };
@@ -125,7 +125,7 @@ impl Files {
     /// a separate change.
     pub fn write_at(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
         self.check_space(file, extents)?;
-        self.change(file, |inode| {
+        self.modify_inode(file, |inode| {
             for (at, rope) in extents {
                 inode.write(*at, rope);
             }
@@ -145,33 +145,39 @@ impl Files {
 
     /// Truncates a file, or extends it with a hole.
     pub fn truncate(&mut self, file: FileNo, len: u64) -> io::Result<()> {
-        self.change(file, |inode| inode.truncate(len))
+        self.modify_inode(file, |inode| inode.truncate(len))
     }
 
     /// Unlinks a file. The file is deleted once it is no longer open.
     pub fn remove(&mut self, path: &str) -> io::Result<()> {
-        let Some(file) = self.names.remove(path) else {
-            return error(ErrorKind::NotFound, not_found_message(path));
+        let Some(file) = self.dir_entries.remove(path) else {
+            return io_error(ErrorKind::NotFound, not_found_message(path));
         };
-        self.journal.push(JournalEntry::Remove { path: path.into(), file });
+        self.dir_journal.push(JournalEntry::Remove { path: path.into(), file });
         self.mark_unlinked(file);
         Ok(())
     }
 
     /// Returns the file names that start with `prefix`, sorted.
     pub fn list(&self, prefix: &str) -> Vec<String> {
-        let from = self.names.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let from = self.dir_entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         from.map(|(name, _)| name).take_while(|n| n.starts_with(prefix)).cloned().collect()
     }
 
     /// Starts an fsync of a file, which covers everything written so far.
     pub fn sync_begin(&self, file: FileNo) -> SyncMark {
-        SyncMark { file: Some(file), mark: self.inodes.get(&file).map_or(0, Inode::mark) }
+        SyncMark {
+            file: Some(file),
+            log_position: self.inodes.get(&file).map_or(0, Inode::log_end_position),
+        }
     }
 
     /// Starts an fsync of the directory.
     pub fn sync_dir_begin(&self) -> SyncMark {
-        SyncMark { file: None, mark: self.journal_first + self.journal.len() as u64 }
+        SyncMark {
+            file: None,
+            log_position: self.journal_first_seq + self.dir_journal.len() as u64,
+        }
     }
 
     /// Completes an fsync. The changes that it covers become durable, unless a power loss came
@@ -180,16 +186,16 @@ impl Files {
         match mark.file {
             Some(file) => {
                 if let Some(inode) = self.inodes.get_mut(&file) {
-                    inode.sync(mark.mark);
+                    inode.sync_up_to(mark.log_position);
                 }
             }
             None => {
-                let count = mark.mark.saturating_sub(self.journal_first);
-                let count = count.min(self.journal.len() as u64);
-                self.journal_first += count;
-                let synced: Vec<JournalEntry> = self.journal.drain(..count as usize).collect();
+                let count = mark.log_position.saturating_sub(self.journal_first_seq);
+                let count = count.min(self.dir_journal.len() as u64);
+                self.journal_first_seq += count;
+                let synced: Vec<JournalEntry> = self.dir_journal.drain(..count as usize).collect();
                 for entry in synced {
-                    if let Some(file) = entry.detached() {
+                    if let Some(file) = entry.unlinked_file() {
                         self.delete_if_unreachable(file);
                     }
                 }
@@ -205,48 +211,56 @@ impl Files {
     /// The length of the prefix of a file that any power loss would leave unchanged. Zero if the
     /// file's name is not durable.
     pub fn durable_len(&self, path: &str) -> u64 {
-        let acked = self.journal_acked.saturating_sub(self.journal_first) as usize;
-        if self.journal.iter().skip(acked).any(|entry| entry.touches(path)) {
+        let acked = self.falsely_acked_seq.saturating_sub(self.journal_first_seq) as usize;
+        if self.dir_journal.iter().skip(acked).any(|entry| entry.affects_path(path)) {
             return 0;
         }
-        self.names.get(path).map_or(0, |file| self.inodes[file].durable_len())
+        self.dir_entries.get(path).map_or(0, |file| self.inodes[file].durable_len())
     }
 
     /// The number of bytes of a file that are not durable. A change of length counts as one byte.
     pub fn dirty(&self, file: FileNo) -> u64 {
-        self.inodes.get(&file).map_or(0, Inode::dirty)
+        self.inodes.get(&file).map_or(0, Inode::dirty_bytes)
     }
 
     /// The current name of a file.
     pub fn name(&self, file: FileNo) -> Option<&str> {
-        self.names.iter().find(|(_, f)| **f == file).map(|(name, _)| name.as_str())
+        self.dir_entries.iter().find(|(_, f)| **f == file).map(|(name, _)| name.as_str())
     }
 
     /// Looks up a file by name.
     pub fn find(&self, path: &str) -> Option<FileNo> {
-        self.names.get(path).copied()
+        self.dir_entries.get(path).copied()
     }
 
     /// The bytes that the files hold in memory, including old contents that only a power loss could
     /// restore.
-    pub fn bytes(&self) -> u64 {
+    pub fn memory_bytes(&self) -> u64 {
         self.inodes.values().map(Inode::memory_bytes).sum()
+    }
+
+    /// The released name of [`Self::memory_bytes`].
+    #[doc(hidden)]
+    pub fn bytes(&self) -> u64 {
+        self.memory_bytes()
     }
 
     /// Free bytes.
     pub fn space_left(&self) -> u64 {
-        self.capacity.min(self.limit.unwrap_or(u64::MAX)).saturating_sub(self.used)
+        self.capacity_bytes
+            .min(self.fault_limit_bytes.unwrap_or(u64::MAX))
+            .saturating_sub(self.used_bytes)
     }
 
     /// The disk space that the files use, in bytes.
     pub fn used(&self) -> u64 {
-        self.used
+        self.used_bytes
     }
 
     /// Limits the space that files may use to `limit` bytes, or removes the limit. Existing data
     /// stays, and removing data frees space.
     pub fn set_limit(&mut self, limit: Option<u64>) {
-        self.limit = limit;
+        self.fault_limit_bytes = limit;
     }
 
     /// Closes one handle from `open`. An unlinked file is deleted when its last handle is closed.
@@ -254,7 +268,7 @@ impl Files {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         let was_live = inode.is_live();
         inode.open_count = inode.open_count.saturating_sub(1);
-        self.after_detach(file, was_live);
+        self.free_space_if_detached(file, was_live);
     }
 
     /// Applies a process crash: all files are closed, and no writes are lost.
@@ -276,16 +290,16 @@ impl Files {
     pub fn power_loss(
         &mut self,
         sample: &mut impl FnMut(&str, u64) -> u64,
-        mut tear: Option<(u64, &mut Fates<'_>)>,
+        mut tear: Option<(u64, &mut SectorOutcomeFn<'_>)>,
     ) -> Vec<Survivor> {
         let mut survivors = Vec::new();
-        let entries = self.journal.len() as u64;
+        let entries = self.dir_journal.len() as u64;
         if entries > 0 {
             let kept = sample("", entries).min(entries);
-            let gone = self.journal_first + kept < self.journal_acked;
-            self.damage.forgot |= gone;
-            self.damage.gone |= gone;
-            let unsynced_before = self.unsynced();
+            let gone = self.journal_first_seq + kept < self.falsely_acked_seq;
+            self.pending_damage_report.forgot |= gone;
+            self.pending_damage_report.gone |= gone;
+            let unsynced_before = self.unsynced_files();
             self.undo_journal(kept as usize);
             survivors.push(Survivor {
                 path: String::new(),
@@ -293,7 +307,7 @@ impl Files {
                 kept_bytes: kept,
             });
             // A file that has lost its name has lost its data too.
-            let named: BTreeSet<FileNo> = self.names.values().copied().collect();
+            let named: BTreeSet<FileNo> = self.dir_entries.values().copied().collect();
             let unlinked = unsynced_before.into_iter().filter(|(file, ..)| !named.contains(file));
             survivors.extend(unlinked.map(|(_, path, dirty_bytes)| Survivor {
                 path,
@@ -303,22 +317,25 @@ impl Files {
         }
         self.close_all();
         self.delete_unreachable();
-        for (path, file) in &self.names {
+        for (path, file) in &self.dir_entries {
             let inode = self.inodes.get_mut(file).expect("every directory entry has an inode");
-            let dirty_bytes = inode.dirty();
+            let dirty_bytes = inode.dirty_bytes();
             if dirty_bytes > 0 {
                 let acked_bytes = inode.falsely_acked_bytes();
                 let kept = sample(path, dirty_bytes).min(dirty_bytes);
                 let kept_bytes = match &mut tear {
                     None => inode.power_loss(kept, None),
                     Some((sector, fates)) => {
-                        let fate = &mut |number| fates(path, number);
-                        inode.power_loss(kept, Some(&mut Tear { sector: *sector, fate }))
+                        let outcome_of = &mut |number| fates(path, number);
+                        inode.power_loss(
+                            kept,
+                            Some(&mut SectorTearing { sector_bytes: *sector, outcome_of }),
+                        )
                     }
                 };
                 let gone = kept_bytes < acked_bytes;
-                self.damage.forgot |= gone;
-                self.damage.gone |= gone;
+                self.pending_damage_report.forgot |= gone;
+                self.pending_damage_report.gone |= gone;
                 survivors.push(Survivor { path: path.clone(), dirty_bytes, kept_bytes });
             }
         }
@@ -328,11 +345,12 @@ impl Files {
     }
 
     /// Returns the named files that have unsynced bytes, as (file, name, dirty bytes).
-    fn unsynced(&self) -> Vec<(FileNo, String, u64)> {
+    fn unsynced_files(&self) -> Vec<(FileNo, String, u64)> {
         let dirty = |(path, file): (&String, &FileNo)| {
-            Some((*file, path.clone(), self.inodes.get(file)?.dirty())).filter(|(.., n)| *n > 0)
+            Some((*file, path.clone(), self.inodes.get(file)?.dirty_bytes()))
+                .filter(|(.., n)| *n > 0)
         };
-        self.names.iter().filter_map(dirty).collect()
+        self.dir_entries.iter().filter_map(dirty).collect()
     }
 
     /// Applies a power loss with a recorded outcome. A file that is not in the record loses all of
@@ -340,7 +358,7 @@ impl Files {
     pub fn power_loss_exact(
         &mut self,
         record: &[Survivor],
-        tear: Option<(u64, &mut Fates<'_>)>,
+        tear: Option<(u64, &mut SectorOutcomeFn<'_>)>,
     ) -> Vec<Survivor> {
         let kept: BTreeMap<&str, u64> =
             record.iter().map(|s| (s.path.as_str(), s.kept_bytes)).collect();
@@ -348,30 +366,30 @@ impl Files {
     }
 
     fn create(&mut self, path: &str) -> FileNo {
-        let file = self.next_file;
-        self.next_file += 1;
+        let file = self.next_file_no;
+        self.next_file_no += 1;
         self.inodes.insert(file, Inode::new_linked());
-        self.names.insert(path.into(), file);
-        self.journal.push(JournalEntry::Create { path: path.into() });
+        self.dir_entries.insert(path.into(), file);
+        self.dir_journal.push(JournalEntry::Create { path: path.into() });
         file
     }
 
     fn inode_mut(&mut self, file: FileNo) -> io::Result<&mut Inode> {
         match self.inodes.get_mut(&file) {
             Some(inode) => Ok(inode),
-            None => error(ErrorKind::NotFound, format!("file {file} does not exist")),
+            None => io_error(ErrorKind::NotFound, format!("file {file} does not exist")),
         }
     }
 
     /// Applies a change to a file's contents and updates the count of used bytes.
-    fn change(&mut self, file: FileNo, change: impl FnOnce(&mut Inode)) -> io::Result<()> {
+    fn modify_inode(&mut self, file: FileNo, change: impl FnOnce(&mut Inode)) -> io::Result<()> {
         let inode = self.inode_mut(file)?;
-        let before = inode.stored();
+        let before = inode.stored_bytes();
         change(inode);
-        let after = inode.stored();
+        let after = inode.stored_bytes();
         let live = inode.is_live();
         if live {
-            self.used = self.used - before + after;
+            self.used_bytes = self.used_bytes - before + after;
         }
         Ok(())
     }
@@ -381,14 +399,18 @@ impl Files {
         let free = self.space_left();
         let inode = self.inode_mut(file)?;
         if extents.iter().any(|(at, rope)| at.checked_add(rope.len()).is_none()) {
-            return error(ErrorKind::InvalidInput, "a write beyond the largest offset".into());
+            return io_error(ErrorKind::InvalidInput, "a write beyond the largest offset".into());
         }
         // Overwrites need no new space. The exact growth is computed only if the upper bound does
         // not fit.
         if max_growth > free {
-            let growth: u64 = extents.iter().map(|(at, r)| inode.growth(*at, r.len())).sum();
+            let growth: u64 =
+                extents.iter().map(|(at, r)| inode.extra_space_for_write(*at, r.len())).sum();
             if growth > free {
-                return error(ErrorKind::StorageFull, format!("{growth} bytes, {free} are free"));
+                return io_error(
+                    ErrorKind::StorageFull,
+                    format!("{growth} bytes, {free} are free"),
+                );
             }
         }
         Ok(())
@@ -398,14 +420,14 @@ impl Files {
         let inode = self.inodes.get_mut(&file).expect("every directory entry has an inode");
         let was_live = inode.is_live();
         inode.is_linked = false;
-        self.after_detach(file, was_live);
+        self.free_space_if_detached(file, was_live);
     }
 
     /// Frees a file's space if it has just lost its last name or its last open handle.
-    fn after_detach(&mut self, file: FileNo, was_live: bool) {
+    fn free_space_if_detached(&mut self, file: FileNo, was_live: bool) {
         let inode = &self.inodes[&file];
         if was_live && !inode.is_live() {
-            self.used -= inode.stored();
+            self.used_bytes -= inode.stored_bytes();
         }
         self.delete_if_unreachable(file);
     }
@@ -413,18 +435,19 @@ impl Files {
     /// Deletes an unlinked, closed file, unless undoing the journal could restore its name.
     fn delete_if_unreachable(&mut self, file: FileNo) {
         let dead = self.inodes.get(&file).is_some_and(|inode| !inode.is_live());
-        if dead && !self.journal.iter().any(|entry| entry.detached() == Some(file)) {
+        if dead && !self.dir_journal.iter().any(|entry| entry.unlinked_file() == Some(file)) {
             self.inodes.remove(&file);
         }
     }
 
     /// Deletes all unreachable files and recomputes the used bytes.
     fn delete_unreachable(&mut self) {
-        let journal = &self.journal;
+        let journal = &self.dir_journal;
         self.inodes.retain(|file, inode| {
-            inode.is_live() || journal.iter().any(|entry| entry.detached() == Some(*file))
+            inode.is_live() || journal.iter().any(|entry| entry.unlinked_file() == Some(*file))
         });
-        self.used = self.inodes.values().filter(|i| i.is_live()).map(Inode::stored).sum();
+        self.used_bytes =
+            self.inodes.values().filter(|i| i.is_live()).map(Inode::stored_bytes).sum();
     }
 }
 
@@ -435,3 +458,7 @@ fn not_found_message(path: &str) -> String {
 // Released names.
 #[doc(hidden)]
 pub use self::DamageReport as Toll;
+#[doc(hidden)]
+pub use self::SectorOutcome as Sector;
+#[doc(hidden)]
+pub use self::SectorOutcomeFn as Fates;

@@ -18,68 +18,68 @@ use std::collections::VecDeque;
 use host::Chunks;
 
 use super::Time;
-use super::extents::{ExtentList, Extents, total_len};
-use super::latent::{LatentDamage, clip};
+use super::extents::{ExtentList, Extents, total_extent_bytes};
+use super::latent::{LatentDamage, clip_extents};
 
 mod damage;
 mod faults;
 
 use damage::CorruptRange;
 pub(crate) use damage::RevealedDamage;
-pub use damage::{Sector, Tear};
+pub use damage::{SectorOutcome, SectorTearing};
 
 /// The size of the unit that a device writes atomically.
-pub(crate) const SECTOR: u64 = 512;
+pub(crate) const SECTOR_BYTES: u64 = 512;
 
 /// How many fsyncs must have extended a file, including the one that covered a byte, before damage
 /// to that byte cannot be mistaken for a torn write at the end.
-const SEALING_FSYNCS: usize = 4;
+const TORN_TAIL_FSYNCS: usize = 4;
 
 #[derive(Clone, Debug)]
-struct Overwrite {
-    at: u64,
+struct OverwriteUndo {
+    offset: u64,
     len: u64,
-    old_len: u64,
-    old: ExtentList,
+    old_file_len: u64,
+    old_extents: ExtentList,
 }
 
 #[derive(Clone, Debug)]
-struct Resize {
-    old_len: u64,
-    old: ExtentList,
+struct ResizeUndo {
+    old_file_len: u64,
+    old_extents: ExtentList,
 }
 
 /// The undo record of one change. Most changes are appends, so the other variants are boxed.
 #[derive(Clone, Debug)]
-enum Undo {
-    Append { at: u64, len: u64 },
-    Overwrite(Box<Overwrite>),
-    Resize(Box<Resize>),
+enum UndoRecord {
+    Append { offset: u64, len: u64 },
+    Overwrite(Box<OverwriteUndo>),
+    Resize(Box<ResizeUndo>),
 }
 
-impl Undo {
+impl UndoRecord {
     fn dirty_bytes(&self) -> u64 {
         match self {
-            Undo::Append { len, .. } => *len,
-            Undo::Overwrite(o) => o.len,
-            Undo::Resize(_) => 1,
+            UndoRecord::Append { len, .. } => *len,
+            UndoRecord::Overwrite(o) => o.len,
+            UndoRecord::Resize(_) => 1,
         }
     }
 
     fn retained_bytes(&self) -> u64 {
         match self {
-            Undo::Append { .. } => 0,
-            Undo::Overwrite(o) => total_len(&o.old),
-            Undo::Resize(r) => total_len(&r.old),
+            UndoRecord::Append { .. } => 0,
+            UndoRecord::Overwrite(o) => total_extent_bytes(&o.old_extents),
+            UndoRecord::Resize(r) => total_extent_bytes(&r.old_extents),
         }
     }
 
     /// The length of the file's prefix that this change does not touch.
-    fn untouched_len(&self, len: u64) -> u64 {
+    fn untouched_prefix_len(&self, len: u64) -> u64 {
         match self {
-            Undo::Append { at, .. } => *at,
-            Undo::Overwrite(o) => o.at.min(o.old_len),
-            Undo::Resize(r) => r.old_len.min(len),
+            UndoRecord::Append { offset, .. } => *offset,
+            UndoRecord::Overwrite(o) => o.offset.min(o.old_file_len),
+            UndoRecord::Resize(r) => r.old_file_len.min(len),
         }
     }
 }
@@ -89,23 +89,23 @@ impl Undo {
 pub(crate) struct Inode {
     data: Extents,
     len: u64,
-    log: VecDeque<Undo>,
+    undo_log: VecDeque<UndoRecord>,
     /// The sequence number of the log's first change. Numbers are never reused.
-    first_seq: u64,
-    dirty: u64,
+    log_first_seq: u64,
+    dirty_bytes: u64,
     /// Bytes that only the log holds.
     undo_bytes: u64,
     /// The number of changes in the log that are not appends.
-    non_appends: usize,
+    non_append_count: usize,
     /// The ranges where the device's contents differ from what reads return.
     latent_damage: LatentDamage,
     /// The lying fsyncs, each as (when its data really becomes durable, the mark up to which it was
     /// acknowledged).
     lying_fsyncs: Vec<(Time, u64)>,
     /// The durable lengths after the last fsyncs that extended the file, oldest first.
-    synced_lens: [u64; SEALING_FSYNCS],
+    recent_synced_lens: [u64; TORN_TAIL_FSYNCS],
     /// The unreadable ranges, as (from, to, the plan entry that caused it).
-    unreadable: Vec<(u64, u64, usize)>,
+    unreadable_ranges: Vec<(u64, u64, usize)>,
     /// The ranges whose contents differ from what was acknowledged as durable.
     corrupt_ranges: Vec<CorruptRange>,
     /// The number of open handles.
@@ -130,23 +130,23 @@ impl Inode {
     }
 
     /// The number of bytes that are not durable. A change of length counts as one byte.
-    pub fn dirty(&self) -> u64 {
-        self.dirty
+    pub fn dirty_bytes(&self) -> u64 {
+        self.dirty_bytes
     }
 
     /// The bytes that occupy disk space, excluding holes.
-    pub fn stored(&self) -> u64 {
-        self.data.bytes()
+    pub fn stored_bytes(&self) -> u64 {
+        self.data.stored_bytes()
     }
 
     /// The bytes held in memory, including those that only the undo log holds.
     pub fn memory_bytes(&self) -> u64 {
-        self.data.bytes() + self.undo_bytes
+        self.data.stored_bytes() + self.undo_bytes
     }
 
     /// The additional disk space that a write of `len` bytes at `at` would need.
-    pub fn growth(&self, at: u64, len: u64) -> u64 {
-        if at >= self.len { len } else { len - self.data.covered(at, at + len) }
+    pub fn extra_space_for_write(&self, at: u64, len: u64) -> u64 {
+        if at >= self.len { len } else { len - self.data.stored_bytes_in(at, at + len) }
     }
 
     pub fn read(&self, at: u64, len: u64) -> Chunks {
@@ -154,26 +154,26 @@ impl Inode {
         if at >= to { Chunks::new() } else { self.data.read(at, to) }
     }
 
-    pub fn write(&mut self, at: u64, rope: &Chunks) {
+    pub fn write(&mut self, offset: u64, rope: &Chunks) {
         let len = rope.len();
         if len == 0 {
             return;
         }
-        if at == self.len {
-            self.push_undo(Undo::Append { at, len });
+        if offset == self.len {
+            self.push_undo(UndoRecord::Append { offset, len });
         } else {
-            let old = self.data.remove_range(at, at + len);
-            self.push_undo(Undo::Overwrite(Box::new(Overwrite {
-                at,
+            let old_extents = self.data.remove_range(offset, offset + len);
+            self.push_undo(UndoRecord::Overwrite(Box::new(OverwriteUndo {
+                offset,
                 len,
-                old_len: self.len,
-                old,
+                old_file_len: self.len,
+                old_extents,
             })));
         }
-        self.data.put_rope(at, rope);
-        self.len = self.len.max(at + len);
+        self.data.insert_chunks(offset, rope);
+        self.len = self.len.max(offset + len);
         if self.has_damage() {
-            self.repair(at, at + len);
+            self.clear_range_damage(offset, offset + len);
         }
     }
 
@@ -181,35 +181,38 @@ impl Inode {
         if len == self.len {
             return;
         }
-        let old = self.data.remove_range(len, self.len);
-        self.push_undo(Undo::Resize(Box::new(Resize { old_len: self.len, old })));
+        let old_extents = self.data.remove_range(len, self.len);
+        self.push_undo(UndoRecord::Resize(Box::new(ResizeUndo {
+            old_file_len: self.len,
+            old_extents,
+        })));
         self.len = len;
-        self.synced_lens = self.synced_lens.map(|synced_len| synced_len.min(len));
+        self.recent_synced_lens = self.recent_synced_lens.map(|synced_len| synced_len.min(len));
         if self.has_damage() {
-            self.repair(len, u64::MAX);
+            self.clear_range_damage(len, u64::MAX);
         }
     }
 
     /// The log position just after the changes made so far.
-    pub fn mark(&self) -> u64 {
-        self.first_seq + self.log.len() as u64
+    pub fn log_end_position(&self) -> u64 {
+        self.log_first_seq + self.undo_log.len() as u64
     }
 
     /// Makes the changes before `mark` durable.
-    pub fn sync(&mut self, mark: u64) {
-        let before = self.first_seq;
-        while self.first_seq < mark {
-            let Some(undo) = self.log.pop_front() else { break };
-            self.first_seq += 1;
-            self.uncount(&undo);
+    pub fn sync_up_to(&mut self, mark: u64) {
+        let before = self.log_first_seq;
+        while self.log_first_seq < mark {
+            let Some(undo) = self.undo_log.pop_front() else { break };
+            self.log_first_seq += 1;
+            self.subtract_from_counters(&undo);
         }
-        if self.first_seq > before {
-            self.lying_fsyncs.retain(|(_, acked)| *acked > self.first_seq);
-            self.corrupt_ranges.retain(|range| !range.is_repaired_by(self.first_seq));
+        if self.log_first_seq > before {
+            self.lying_fsyncs.retain(|(_, acked)| *acked > self.log_first_seq);
+            self.corrupt_ranges.retain(|range| !range.is_repaired_by(self.log_first_seq));
             let durable = self.durable_len();
-            if durable > self.synced_lens[SEALING_FSYNCS - 1] {
-                self.synced_lens.rotate_left(1);
-                self.synced_lens[SEALING_FSYNCS - 1] = durable;
+            if durable > self.recent_synced_lens[TORN_TAIL_FSYNCS - 1] {
+                self.recent_synced_lens.rotate_left(1);
+                self.recent_synced_lens[TORN_TAIL_FSYNCS - 1] = durable;
             }
         }
     }
@@ -219,86 +222,88 @@ impl Inode {
     pub fn durable_len(&self) -> u64 {
         let file_len = self.len;
         // Later appends have higher offsets, so if there are only appends, the first one decides.
-        let relevant = if self.non_appends == 0 { 1 } else { self.log.len() };
-        let acked = self.acked_mark().saturating_sub(self.first_seq) as usize;
-        let unsynced = self.log.iter().skip(acked).take(relevant);
-        let untouched = unsynced.map(|undo| undo.untouched_len(file_len)).fold(file_len, u64::min);
+        let relevant = if self.non_append_count == 0 { 1 } else { self.undo_log.len() };
+        let acked = self.falsely_acked_position().saturating_sub(self.log_first_seq) as usize;
+        let unsynced = self.undo_log.iter().skip(acked).take(relevant);
+        let untouched =
+            unsynced.map(|undo| undo.untouched_prefix_len(file_len)).fold(file_len, u64::min);
         if self.latent_damage.is_empty() {
             untouched
         } else {
-            untouched.min(self.latent_damage.first_unwritten())
+            untouched.min(self.latent_damage.first_unwritten_offset())
         }
     }
 
     /// Applies a power loss. The first `kept` of the `dirty` bytes survive, rounded down to the end
     /// of a change or, within a change, to a sector boundary. `tear` then decides the outcome of
     /// each surviving sector. Returns the number of bytes kept, all of which are now durable.
-    pub fn power_loss(&mut self, kept: u64, tear: Option<&mut Tear<'_>>) -> u64 {
+    pub fn power_loss(&mut self, kept: u64, tear: Option<&mut SectorTearing<'_>>) -> u64 {
         // The marks of fsyncs that the power loss interrupted must not cover later writes.
-        let next = self.mark();
-        while self.dirty > kept {
-            let undo = self.log.pop_back().expect("dirty bytes have undo records");
-            let before = self.dirty - undo.dirty_bytes();
-            self.uncount(&undo);
+        let next = self.log_end_position();
+        while self.dirty_bytes > kept {
+            let undo = self.undo_log.pop_back().expect("dirty bytes have undo records");
+            let before = self.dirty_bytes - undo.dirty_bytes();
+            self.subtract_from_counters(&undo);
             let last = tear.is_some().then(|| undo.clone());
-            let torn = self.revert(undo, kept.saturating_sub(before));
-            self.dirty = before + torn;
+            let torn = self.revert_change(undo, kept.saturating_sub(before));
+            self.dirty_bytes = before + torn;
             if torn > 0 {
                 // Log the surviving part of this change, because it can be torn too. Nothing else
                 // reads the log now.
-                self.log.extend(last.map(|undo| undo.truncated(torn)));
+                self.undo_log.extend(last.map(|undo| undo.truncated(torn)));
                 break;
             }
         }
-        let kept = self.dirty;
+        let kept = self.dirty_bytes;
         self.undo_unsynced_repairs();
-        self.tear(tear);
-        self.first_seq = next;
-        self.log.clear();
-        (self.dirty, self.undo_bytes, self.non_appends) = (0, 0, 0);
+        self.tear_unsynced_sectors(tear);
+        self.log_first_seq = next;
+        self.undo_log.clear();
+        (self.dirty_bytes, self.undo_bytes, self.non_append_count) = (0, 0, 0);
         self.lying_fsyncs.clear();
-        self.synced_lens = self.synced_lens.map(|synced_len| synced_len.min(self.len));
+        self.recent_synced_lens =
+            self.recent_synced_lens.map(|synced_len| synced_len.min(self.len));
         kept
     }
 
     /// Undoes a change except for its first `keep` bytes, rounded down to a sector boundary.
     /// Returns the number of bytes kept.
-    fn revert(&mut self, undo: Undo, keep: u64) -> u64 {
+    fn revert_change(&mut self, undo: UndoRecord, keep: u64) -> u64 {
         let (at, len, old_len, old) = match undo {
-            Undo::Append { at, len } => (at, len, at, ExtentList::new()),
-            Undo::Overwrite(o) => (o.at, o.len, o.old_len, o.old),
-            Undo::Resize(r) => {
+            UndoRecord::Append { offset, len } => (offset, len, offset, ExtentList::new()),
+            UndoRecord::Overwrite(o) => (o.offset, o.len, o.old_file_len, o.old_extents),
+            UndoRecord::Resize(r) => {
                 // Whether the file was truncated or extended with a hole, it has no data beyond its
                 // current length.
-                self.data.put_all(r.old);
-                self.len = r.old_len;
+                self.data.insert_all(r.old_extents);
+                self.len = r.old_file_len;
                 return 0;
             }
         };
-        let torn_end = ((at + keep) / SECTOR * SECTOR).max(at);
-        let new: Vec<_> = self.data.pieces(at, torn_end).collect();
+        let torn_end = ((at + keep) / SECTOR_BYTES * SECTOR_BYTES).max(at);
+        let new: Vec<_> = self.data.slices_in_range(at, torn_end).collect();
         self.data.remove_range(at, at + len);
-        self.data.put_all(old);
+        self.data.insert_all(old);
         self.len = old_len;
         if torn_end > at {
             self.data.remove_range(at, torn_end);
-            self.data.put_all(new);
+            self.data.insert_all(new);
             self.len = self.len.max(torn_end);
         }
         torn_end - at
     }
 
-    fn push_undo(&mut self, undo: Undo) {
-        self.dirty += undo.dirty_bytes();
+    fn push_undo(&mut self, undo: UndoRecord) {
+        self.dirty_bytes += undo.dirty_bytes();
         self.undo_bytes += undo.retained_bytes();
-        self.non_appends += usize::from(!matches!(undo, Undo::Append { .. }));
-        self.log.push_back(undo);
+        self.non_append_count += usize::from(!matches!(undo, UndoRecord::Append { .. }));
+        self.undo_log.push_back(undo);
     }
 
     /// Subtracts a change that was removed from the log from the counters.
-    fn uncount(&mut self, undo: &Undo) {
-        self.dirty -= undo.dirty_bytes();
+    fn subtract_from_counters(&mut self, undo: &UndoRecord) {
+        self.dirty_bytes -= undo.dirty_bytes();
         self.undo_bytes -= undo.retained_bytes();
-        self.non_appends -= usize::from(!matches!(undo, Undo::Append { .. }));
+        self.non_append_count -= usize::from(!matches!(undo, UndoRecord::Append { .. }));
     }
 }

@@ -29,7 +29,7 @@ pub enum DamageVisibility {
 
 /// The fault that caused a damaged range, and how the damage is classified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cause {
+pub struct DamageCause {
     /// The index of the plan entry that caused the damage.
     pub line: usize,
     /// When the damage becomes visible.
@@ -62,31 +62,38 @@ pub(crate) enum DeviceContents {
 /// A range of a file where the device's contents differ from the page cache.
 #[derive(Clone, Debug)]
 pub(crate) struct LatentRange {
-    pub at: u64,
+    pub offset: u64,
     pub len: u64,
     pub contents: DeviceContents,
-    pub cause: Cause,
+    pub cause: DamageCause,
 }
 
 impl LatentRange {
     fn end(&self) -> u64 {
-        self.at + self.len
+        self.offset + self.len
     }
 
     /// Returns the overlap of this range with `from..to`, if there is one.
     fn intersect(&self, from: u64, to: u64) -> Option<LatentRange> {
-        let at = self.at.max(from);
+        let offset = self.offset.max(from);
         let end = self.end().min(to);
         let contents = match &self.contents {
             DeviceContents::Unreadable => DeviceContents::Unreadable,
-            DeviceContents::Bytes(extents) => DeviceContents::Bytes(clip(extents, at, end)),
+            DeviceContents::Bytes(extents) => {
+                DeviceContents::Bytes(clip_extents(extents, offset, end))
+            }
         };
-        (at < end).then(|| LatentRange { at, len: end - at, contents, cause: self.cause })
+        (offset < end).then(|| LatentRange {
+            offset,
+            len: end - offset,
+            contents,
+            cause: self.cause,
+        })
     }
 }
 
 /// Returns the parts of the extents that are within `from..to`.
-pub(crate) fn clip(extents: &ExtentList, from: u64, to: u64) -> ExtentList {
+pub(crate) fn clip_extents(extents: &ExtentList, from: u64, to: u64) -> ExtentList {
     let clip_extent = |(at, part): &(u64, Bytes)| {
         let a = (*at).max(from);
         let b = (at + part.len() as u64).min(to);
@@ -105,16 +112,16 @@ impl LatentDamage {
     }
 
     /// Adds a damaged range, replacing any damage that it overlaps.
-    pub fn put(&mut self, latent: LatentRange) {
-        self.repair(latent.at, latent.end());
+    pub fn insert(&mut self, latent: LatentRange) {
+        self.clear_range(latent.offset, latent.end());
         if latent.len > 0 {
             self.0.push(latent);
         }
     }
 
     /// Removes the damage in a range that was overwritten or truncated.
-    pub fn repair(&mut self, from: u64, to: u64) {
-        if from >= to || self.0.iter().all(|l| l.end() <= from || l.at >= to) {
+    pub fn clear_range(&mut self, from: u64, to: u64) {
+        if from >= to || self.0.iter().all(|l| l.end() <= from || l.offset >= to) {
             return;
         }
         let split_around = |l: LatentRange| [l.intersect(0, from), l.intersect(to, u64::MAX)];
@@ -122,13 +129,13 @@ impl LatentDamage {
     }
 
     /// The offset of the first byte whose fsync failed, or `u64::MAX` if there is none.
-    pub fn first_unwritten(&self) -> u64 {
+    pub fn first_unwritten_offset(&self) -> u64 {
         let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
-        unwritten.map(|l| l.at).min().unwrap_or(u64::MAX)
+        unwritten.map(|l| l.offset).min().unwrap_or(u64::MAX)
     }
 
     /// The parts of `from..to` that a failed fsync left unwritten.
-    pub fn unwritten(&self, from: u64, to: u64) -> Vec<LatentRange> {
+    pub fn unwritten_ranges(&self, from: u64, to: u64) -> Vec<LatentRange> {
         let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
         unwritten.filter_map(|l| l.intersect(from, to)).collect()
     }
@@ -136,8 +143,8 @@ impl LatentDamage {
     /// Removes the parts of `from..to` that a failed fsync left unwritten, and keeps all other
     /// damage.
     pub fn forget_unwritten(&mut self, from: u64, to: u64) {
-        for part in self.unwritten(from, to) {
-            self.repair(part.at, part.end());
+        for part in self.unwritten_ranges(from, to) {
+            self.clear_range(part.offset, part.end());
         }
     }
 
@@ -148,6 +155,8 @@ impl LatentDamage {
 }
 
 // Released names.
+#[doc(hidden)]
+pub use self::DamageCause as Cause;
 #[doc(hidden)]
 pub use self::DamageKind as Counts;
 #[doc(hidden)]

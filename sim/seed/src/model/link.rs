@@ -1,6 +1,6 @@
 //! A directed link between two hosts: latency quantiles, bandwidth, loss and partitions.
 //!
-//! Messages queue for the bandwidth (`free_at`) and then travel for a sampled latency. On a stream,
+//! Messages queue for the bandwidth (`busy_until`) and then travel for a sampled latency. On a stream,
 //! loss appears as delay, as in TCP: each consecutive loss costs one retransmission timeout, which
 //! doubles up to a maximum. No message overtakes its predecessor. A retransmission after a fault's
 //! planned end is not affected by that fault. A datagram can be lost or reordered.
@@ -23,7 +23,7 @@ use super::{MILLION, Time, transfer_ns};
 
 /// The retransmission limit, like Linux's `tcp_retries2`. After more consecutive losses than this,
 /// a stream's message counts as held.
-const MAX_LOSSES: u32 = 15;
+const MAX_RETRANSMISSIONS: u32 = 15;
 
 /// The latency, bandwidth and loss parameters of a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(crate) fn exponential_backoff(first: u64, max: u64, times: u32) -> u64 {
 
 /// The outcome of sending a message over a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum TransmitOutcome {
     /// The message arrives at the given time.
     Arrives(Time),
     /// The message is lost.
@@ -65,9 +65,9 @@ pub enum Fate {
     Held,
 }
 
-/// The former name of `Fate`.
+/// The former name of `TransmitOutcome`.
 #[doc(hidden)]
-pub use Fate as Verdict;
+pub use TransmitOutcome as Verdict;
 
 /// One direction between two hosts.
 #[derive(Clone, Debug, Default)]
@@ -82,7 +82,7 @@ pub struct Link {
     /// A bandwidth that a fault imposes instead of the link's own.
     pub bandwidth: Option<Rate>,
     partition_count: u32,
-    free_at: Time,
+    busy_until: Time,
 }
 
 impl Link {
@@ -112,7 +112,7 @@ impl Link {
 
     /// How long a message sent now would queue behind earlier messages.
     pub fn backlog_ns(&self, now: Time) -> u64 {
-        self.free_at.saturating_sub(now)
+        self.busy_until.saturating_sub(now)
     }
 
     /// Sends a message on a stream. The arrival time ignores the stream's earlier messages; use
@@ -123,13 +123,13 @@ impl Link {
         bytes: u64,
         latency_sample: u64,
         loss_sample: u64,
-    ) -> Fate {
-        let losses = self.losses(now, loss_sample);
-        if self.is_cut() || losses > MAX_LOSSES {
-            return Fate::Held;
+    ) -> TransmitOutcome {
+        let losses = self.consecutive_losses(now, loss_sample);
+        if self.is_cut() || losses > MAX_RETRANSMISSIONS {
+            return TransmitOutcome::Held;
         }
-        let arrival = self.arrival(now, bytes, latency_sample);
-        Fate::Arrives(arrival.saturating_add(self.retransmit_delay(losses)))
+        let arrival = self.schedule_arrival(now, bytes, latency_sample);
+        TransmitOutcome::Arrives(arrival.saturating_add(self.retransmit_delay(losses)))
     }
 
     /// The sum of the retransmission timeouts for `losses` consecutive losses.
@@ -139,8 +139,14 @@ impl Link {
 
     /// The time until the final retransmission of a stream message that is sent now with this loss
     /// sample.
+    pub fn loss_delay_ns(&self, now: Time, loss_sample: u64) -> u64 {
+        self.retransmit_delay(self.consecutive_losses(now, loss_sample))
+    }
+
+    /// The released name of [`Self::loss_delay_ns`].
+    #[doc(hidden)]
     pub fn lost_for(&self, now: Time, loss_sample: u64) -> u64 {
-        self.retransmit_delay(self.losses(now, loss_sample))
+        self.loss_delay_ns(now, loss_sample)
     }
 
     /// Returns when the reader receives a stream message. `arrives` is its arrival time in
@@ -157,20 +163,25 @@ impl Link {
         bytes: u64,
         latency_sample: u64,
         loss_sample: u64,
-    ) -> Fate {
+    ) -> TransmitOutcome {
         if self.is_cut() {
-            return Fate::Lost;
+            return TransmitOutcome::Lost;
         }
-        let arrives = self.arrival(now, bytes, latency_sample);
-        if self.loses(now, loss_sample) { Fate::Lost } else { Fate::Arrives(arrives) }
+        let arrives = self.schedule_arrival(now, bytes, latency_sample);
+        if self.loses(now, loss_sample) {
+            TransmitOutcome::Lost
+        } else {
+            TransmitOutcome::Arrives(arrives)
+        }
     }
 
     /// Queues the bytes for transmission and returns their arrival time, including the latency.
-    fn arrival(&mut self, now: Time, bytes: u64, latency_sample: u64) -> Time {
+    fn schedule_arrival(&mut self, now: Time, bytes: u64, latency_sample: u64) -> Time {
         let rate = self.bandwidth.unwrap_or(self.law.bandwidth);
-        self.free_at = self.free_at.max(now).saturating_add(transfer_ns(bytes, rate));
-        let latency = self.law.latency.at(latency_sample).saturating_add(self.extra_latency_ns);
-        self.free_at.saturating_add(latency)
+        self.busy_until = self.busy_until.max(now).saturating_add(transfer_ns(bytes, rate));
+        let latency =
+            self.law.latency.sample_ns(latency_sample).saturating_add(self.extra_latency_ns);
+        self.busy_until.saturating_add(latency)
     }
 
     /// The loss rate at time `at`.
@@ -181,15 +192,15 @@ impl Link {
 
     /// Whether a message that is sent now with this loss sample is lost at least once.
     pub fn loses(&self, now: Time, sample: u64) -> bool {
-        self.losses(now, sample) > 0
+        self.consecutive_losses(now, sample) > 0
     }
 
     /// Returns the number of consecutive losses. The probability of at least `n` is the product of
     /// the loss rates at the first `n` attempts.
-    fn losses(&self, now: Time, sample: u64) -> u32 {
+    fn consecutive_losses(&self, now: Time, sample: u64) -> u32 {
         let mut threshold: u128 = 1 << 64;
         let mut at: Time = now;
-        for n in 0..=MAX_LOSSES {
+        for n in 0..=MAX_RETRANSMISSIONS {
             let ppm = u128::from(self.loss_at(at).0.min(MILLION as u32));
             threshold = threshold * ppm / u128::from(MILLION);
             if u128::from(sample) >= threshold {
@@ -197,10 +208,12 @@ impl Link {
             }
             at = at.saturating_add(self.law.retry_delay(n));
         }
-        MAX_LOSSES + 1
+        MAX_RETRANSMISSIONS + 1
     }
 }
 
 // Released names.
 #[doc(hidden)]
 pub use self::LinkParams as LinkLaw;
+#[doc(hidden)]
+pub use self::TransmitOutcome as Fate;

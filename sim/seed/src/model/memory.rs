@@ -135,52 +135,52 @@ pub enum AllocError {
 /// The bytes of one memory claim: in small objects, in large objects, and the young part of the
 /// small ones.
 #[derive(Clone, Copy, Debug)]
-struct ClaimUsage {
+struct MemoryClaimUsage {
     name: &'static str,
-    small: u64,
-    large: u64,
-    young: u64,
-    /// The generation in which `young` was counted.
-    generation: u64,
+    small_object_bytes: u64,
+    large_object_bytes: u64,
+    young_bytes: u64,
+    /// The generation in which `young_bytes` was counted.
+    young_generation: u64,
 }
 
 /// The memory of one host's process, across all its boots.
 #[derive(Debug, Default)]
 pub struct Heap {
     params: MemoryParams,
-    claims: Vec<Option<ClaimUsage>>,
-    free_ids: Vec<u64>,
-    live_small: u64,
-    live_large: u64,
+    claims: Vec<Option<MemoryClaimUsage>>,
+    free_claim_ids: Vec<u64>,
+    live_small_bytes: u64,
+    live_large_bytes: u64,
     /// Garbage in small objects of the current generation. The next two fields are garbage in older
     /// small objects and in large objects.
-    dead_young: u64,
-    dead_old: u64,
-    dead_large: u64,
+    young_garbage_bytes: u64,
+    old_garbage_bytes: u64,
+    large_garbage_bytes: u64,
     /// The bytes of small objects allocated since the last collection. Each collection starts a new
     /// `generation`.
-    small_since_collection: u64,
+    small_bytes_since_gc: u64,
     generation: u64,
     /// The memory use above which a full collection is due.
-    full_collection_threshold: u64,
-    pending: Option<Collection>,
-    peak: u64,
-    allocated: u64,
+    full_gc_threshold_bytes: u64,
+    pending_collection: Option<Collection>,
+    peak_bytes: u64,
+    total_allocated_bytes: u64,
 }
 
 impl Heap {
     /// Creates an empty heap.
     pub fn new(params: MemoryParams) -> Heap {
         let mut heap = Heap { params, ..Heap::default() };
-        heap.update_threshold();
+        heap.update_full_gc_threshold();
         heap
     }
 
     /// Frees everything when the process ends. The peak and the allocation total are kept.
     pub fn clear(&mut self) {
-        let peak = self.peak;
-        let allocated = self.allocated;
-        *self = Heap { peak, allocated, ..Heap::new(self.params) };
+        let peak_bytes = self.peak_bytes;
+        let total_allocated_bytes = self.total_allocated_bytes;
+        *self = Heap { peak_bytes, total_allocated_bytes, ..Heap::new(self.params) };
     }
 
     /// Allocates an object under a new claim, and returns the claim's id.
@@ -188,9 +188,15 @@ impl Heap {
     /// # Errors
     /// If the object does not fit.
     pub fn claim(&mut self, name: &'static str, bytes: u64) -> Result<u64, AllocError> {
-        self.admit(bytes)?;
-        let usage = ClaimUsage { name, small: 0, large: 0, young: 0, generation: self.generation };
-        let id = match self.free_ids.pop() {
+        self.admit_object(bytes)?;
+        let usage = MemoryClaimUsage {
+            name,
+            small_object_bytes: 0,
+            large_object_bytes: 0,
+            young_bytes: 0,
+            young_generation: self.generation,
+        };
+        let id = match self.free_claim_ids.pop() {
             Some(id) => id,
             None => {
                 self.claims.push(None);
@@ -198,7 +204,7 @@ impl Heap {
             }
         };
         self.claims[id as usize] = Some(usage);
-        self.add(id, bytes);
+        self.add_to_claim(id, bytes);
         Ok(id)
     }
 
@@ -209,12 +215,12 @@ impl Heap {
     /// If the new object does not fit. The claim is then unchanged.
     pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> {
         let Some(Some(usage)) = self.claims.get(id as usize) else { return Ok(()) };
-        let current = usage.small + usage.large;
+        let current = usage.small_object_bytes + usage.large_object_bytes;
         if bytes > current {
-            self.admit(bytes - current)?;
-            self.add(id, bytes - current);
+            self.admit_object(bytes - current)?;
+            self.add_to_claim(id, bytes - current);
         } else {
-            self.shrink(id, current - bytes);
+            self.shrink_claim(id, current - bytes);
         }
         Ok(())
     }
@@ -222,9 +228,9 @@ impl Heap {
     /// Releases a claim and drops all of its objects.
     pub fn release(&mut self, id: u64) {
         let Some(Some(usage)) = self.claims.get(id as usize) else { return };
-        self.shrink(id, usage.small + usage.large);
+        self.shrink_claim(id, usage.small_object_bytes + usage.large_object_bytes);
         self.claims[id as usize] = None;
-        self.free_ids.push(id);
+        self.free_claim_ids.push(id);
     }
 
     /// Allocates an object that becomes garbage immediately.
@@ -232,11 +238,11 @@ impl Heap {
     /// # Errors
     /// If the object does not fit.
     pub fn allocate(&mut self, bytes: u64) -> Result<(), AllocError> {
-        self.admit(bytes)?;
+        self.admit_object(bytes)?;
         match self.params.collector {
             Collector::None => {}
-            _ if bytes >= self.params.large_object => self.dead_large += bytes,
-            _ => self.dead_young += bytes,
+            _ if bytes >= self.params.large_object => self.large_garbage_bytes += bytes,
+            _ => self.young_garbage_bytes += bytes,
         }
         Ok(())
     }
@@ -247,28 +253,28 @@ impl Heap {
             return;
         }
         let garbage = self.garbage();
-        let large = self.live_large + self.dead_large;
-        let ns = self.params.full_pause(self.live_small + self.live_large, large);
-        (self.dead_young, self.dead_old, self.dead_large) = (0, 0, 0);
-        (self.small_since_collection, self.generation) = (0, self.generation + 1);
-        self.update_threshold();
-        self.add_pending(Collection { full: true, live: self.live(), garbage, ns });
+        let large = self.live_large_bytes + self.large_garbage_bytes;
+        let ns = self.params.full_pause(self.live_small_bytes + self.live_large_bytes, large);
+        (self.young_garbage_bytes, self.old_garbage_bytes, self.large_garbage_bytes) = (0, 0, 0);
+        (self.small_bytes_since_gc, self.generation) = (0, self.generation + 1);
+        self.update_full_gc_threshold();
+        self.add_pending_collection(Collection { full: true, live: self.live(), garbage, ns });
     }
 
     /// Takes the collection that recent requests triggered, if any. The caller must pause the
     /// process for it.
     pub fn take_collection(&mut self) -> Option<Collection> {
-        self.pending.take()
+        self.pending_collection.take()
     }
 
     /// The live bytes, including the runtime's own.
     pub fn live(&self) -> u64 {
-        self.params.baseline + self.live_small + self.live_large
+        self.params.baseline + self.live_small_bytes + self.live_large_bytes
     }
 
     /// The bytes that are dropped but not yet collected.
     pub fn garbage(&self) -> u64 {
-        self.dead_young + self.dead_old + self.dead_large
+        self.young_garbage_bytes + self.old_garbage_bytes + self.large_garbage_bytes
     }
 
     /// The process's memory use: live bytes plus garbage.
@@ -278,12 +284,12 @@ impl Heap {
 
     /// The peak memory use, over all boots.
     pub fn peak(&self) -> u64 {
-        self.peak.max(self.params.baseline)
+        self.peak_bytes.max(self.params.baseline)
     }
 
     /// All bytes that were ever allocated, over all boots.
     pub fn allocated(&self) -> u64 {
-        self.allocated
+        self.total_allocated_bytes
     }
 
     /// Returns the total bytes and the number of claims for each claim name.
@@ -291,39 +297,39 @@ impl Heap {
         let mut by_name: BTreeMap<&'static str, (u64, u64)> = BTreeMap::new();
         for usage in self.claims.iter().flatten() {
             let (bytes, count) = by_name.entry(usage.name).or_default();
-            *bytes += usage.small + usage.large;
+            *bytes += usage.small_object_bytes + usage.large_object_bytes;
             *count += 1;
         }
         by_name
     }
 
     /// Accounts for one more object, collecting first if necessary. Fails if it does not fit.
-    fn admit(&mut self, bytes: u64) -> Result<(), AllocError> {
+    fn admit_object(&mut self, bytes: u64) -> Result<(), AllocError> {
         if bytes > self.params.object_max {
             return Err(AllocError::Refused);
         }
         if self.params.collector != Collector::None {
-            self.make_room(bytes)?;
+            self.collect_to_make_room(bytes)?;
         }
         let held = self.held().saturating_add(bytes);
         if held > self.params.limit {
             return Err(AllocError::Ended { held });
         }
-        self.allocated = self.allocated.saturating_add(bytes);
-        self.peak = self.peak.max(held);
+        self.total_allocated_bytes = self.total_allocated_bytes.saturating_add(bytes);
+        self.peak_bytes = self.peak_bytes.max(held);
         Ok(())
     }
 
     /// Runs any collections that are due. Fails if the heap still has no room for `bytes`.
-    fn make_room(&mut self, bytes: u64) -> Result<(), AllocError> {
+    fn collect_to_make_room(&mut self, bytes: u64) -> Result<(), AllocError> {
         if bytes < self.params.large_object {
-            self.small_since_collection += bytes;
-            if self.small_since_collection > self.params.young {
+            self.small_bytes_since_gc += bytes;
+            if self.small_bytes_since_gc > self.params.young {
                 self.collect_young();
-                self.small_since_collection = bytes;
+                self.small_bytes_since_gc = bytes;
             }
         }
-        if self.held().saturating_add(bytes) > self.full_collection_threshold {
+        if self.held().saturating_add(bytes) > self.full_gc_threshold_bytes {
             self.collect();
         }
         let held = self.held().saturating_add(bytes);
@@ -335,67 +341,68 @@ impl Heap {
     }
 
     fn collect_young(&mut self) {
-        let garbage = std::mem::take(&mut self.dead_young);
+        let garbage = std::mem::take(&mut self.young_garbage_bytes);
         self.generation += 1;
         let live = self.live();
         let ns = self.params.young_pause_ns;
-        self.add_pending(Collection { full: false, live, garbage, ns });
+        self.add_pending_collection(Collection { full: false, live, garbage, ns });
     }
 
-    fn add_pending(&mut self, next: Collection) {
-        self.pending = Some(self.pending.map_or(next, |before| before.then(next)));
+    fn add_pending_collection(&mut self, next: Collection) {
+        self.pending_collection =
+            Some(self.pending_collection.map_or(next, |before| before.then(next)));
     }
 
     /// Sets the threshold for the next full collection. It is normally the fraction `collect_at` of
     /// the heap limit. It is raised, if necessary, to leave headroom above the live data: half of
     /// the normal threshold or half of the remaining space, whichever is less.
-    fn update_threshold(&mut self) {
+    fn update_full_gc_threshold(&mut self) {
         let limit = self.params.heap_limit;
         let live = self.live();
         let normal = u128::from(limit) * u128::from(self.params.collect_at.0) / u128::from(MILLION);
         let normal = normal as u64;
         let with_headroom = live + limit.saturating_sub(live).min(normal) / 2;
-        self.full_collection_threshold = normal.max(with_headroom).min(limit);
+        self.full_gc_threshold_bytes = normal.max(with_headroom).min(limit);
     }
 
     /// Adds an admitted object to a claim.
-    fn add(&mut self, id: u64, bytes: u64) {
+    fn add_to_claim(&mut self, id: u64, bytes: u64) {
         let usage = self.claims[id as usize].as_mut().expect("the claim exists");
         if bytes >= self.params.large_object {
-            usage.large += bytes;
-            self.live_large += bytes;
+            usage.large_object_bytes += bytes;
+            self.live_large_bytes += bytes;
         } else {
-            if usage.generation != self.generation {
-                (usage.generation, usage.young) = (self.generation, 0);
+            if usage.young_generation != self.generation {
+                (usage.young_generation, usage.young_bytes) = (self.generation, 0);
             }
-            usage.small += bytes;
-            usage.young += bytes;
-            self.live_small += bytes;
+            usage.small_object_bytes += bytes;
+            usage.young_bytes += bytes;
+            self.live_small_bytes += bytes;
         }
     }
 
     /// Drops `bytes` from a claim.
-    fn shrink(&mut self, id: u64, bytes: u64) {
+    fn shrink_claim(&mut self, id: u64, bytes: u64) {
         let usage = self.claims[id as usize].as_mut().expect("the claim exists");
-        if usage.generation != self.generation {
-            (usage.generation, usage.young) = (self.generation, 0);
+        if usage.young_generation != self.generation {
+            (usage.young_generation, usage.young_bytes) = (self.generation, 0);
         }
         let large = if bytes >= self.params.large_object {
-            bytes.min(usage.large)
+            bytes.min(usage.large_object_bytes)
         } else {
-            bytes.saturating_sub(usage.small)
+            bytes.saturating_sub(usage.small_object_bytes)
         };
         let small = bytes - large;
-        let old = small.min(usage.small - usage.young);
-        usage.large -= large;
-        usage.small -= small;
-        usage.young -= small - old;
-        self.live_large -= large;
-        self.live_small -= small;
+        let old = small.min(usage.small_object_bytes - usage.young_bytes);
+        usage.large_object_bytes -= large;
+        usage.small_object_bytes -= small;
+        usage.young_bytes -= small - old;
+        self.live_large_bytes -= large;
+        self.live_small_bytes -= small;
         if self.params.collector != Collector::None {
-            self.dead_large += large;
-            self.dead_old += old;
-            self.dead_young += small - old;
+            self.large_garbage_bytes += large;
+            self.old_garbage_bytes += old;
+            self.young_garbage_bytes += small - old;
         }
     }
 }

@@ -11,15 +11,15 @@
 /// The values that active faults have applied to one resource, each with the index of its plan
 /// entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Overlaps<T>(Vec<(usize, T)>);
+pub struct ActiveFaultValues<T>(Vec<(usize, T)>);
 
-impl<T> Default for Overlaps<T> {
-    fn default() -> Overlaps<T> {
-        Overlaps(Vec::new())
+impl<T> Default for ActiveFaultValues<T> {
+    fn default() -> ActiveFaultValues<T> {
+        ActiveFaultValues(Vec::new())
     }
 }
 
-impl<T: Copy> Overlaps<T> {
+impl<T: Copy> ActiveFaultValues<T> {
     /// Adds a value for a plan entry.
     pub fn put(&mut self, plan_entry: usize, value: T) {
         self.0.push((plan_entry, value));
@@ -59,3 +59,7 @@ impl<T: Copy> Overlaps<T> {
         self.0.iter().map(|(_, value)| *value)
     }
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ActiveFaultValues as Overlaps;

@@ -18,33 +18,33 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{MILLION, Time};
 
 #[derive(Debug)]
-struct Job {
+struct QueuedJob {
     id: u64,
     /// The remaining work, in millionths of a nanosecond at full speed.
-    remaining: u128,
+    remaining_work: u128,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
-    jobs: VecDeque<Job>,
-    frozen: u32,
+struct KeyJobQueue {
+    jobs: VecDeque<QueuedJob>,
+    freeze_count: u32,
     /// The server that is currently running this key.
-    server: Option<usize>,
+    running_on_server: Option<usize>,
 }
 
 #[derive(Debug)]
-struct Running<K> {
+struct RunningSlice<K> {
     key: K,
     /// The time up to which the running job's progress has been deducted from its remaining work.
     charged_until: Time,
     slice_end: Time,
-    completes_at: Time,
+    job_completes_at: Time,
 }
 
 /// The next event on a server. At the same instant, completions come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ServerEvent {
-    Completes,
+    JobCompletes,
     SliceEnds,
 }
 
@@ -52,15 +52,15 @@ enum ServerEvent {
 /// servers.
 #[derive(Debug, Default)]
 pub struct RoundRobin<K: Ord + Copy> {
-    servers: Vec<Option<Running<K>>>,
-    queues: BTreeMap<K, Queue>,
+    servers: Vec<Option<RunningSlice<K>>>,
+    queues: BTreeMap<K, KeyJobQueue>,
     /// The keys that have work, are not frozen and are waiting for a server, in round-robin order.
     run_queue: VecDeque<K>,
-    quantum: u64,
-    speed: u32,
-    frozen: u32,
-    finished: Vec<u64>,
-    finished_at: Time,
+    quantum_ns: u64,
+    speed_ppm: u32,
+    freeze_count: u32,
+    finished_jobs: Vec<u64>,
+    last_finished_at: Time,
 }
 
 impl<K: Ord + Copy> RoundRobin<K> {
@@ -77,11 +77,11 @@ impl<K: Ord + Copy> RoundRobin<K> {
             servers: (0..servers).map(|_| None).collect(),
             queues: BTreeMap::new(),
             run_queue: VecDeque::new(),
-            quantum: quantum_ns,
-            speed: MILLION as u32,
-            frozen: 0,
-            finished: Vec::new(),
-            finished_at: 0,
+            quantum_ns,
+            speed_ppm: MILLION as u32,
+            freeze_count: 0,
+            finished_jobs: Vec::new(),
+            last_finished_at: 0,
         }
     }
 
@@ -89,42 +89,52 @@ impl<K: Ord + Copy> RoundRobin<K> {
     /// is empty and neither the key nor the scheduler is frozen. Otherwise it waits like any other
     /// job.
     pub fn submit(&mut self, now: Time, key: K, job: u64, demand_ns: u64) {
-        self.run_to(now);
+        self.process_events_until(now);
         let queue = self.queues.entry(key).or_default();
-        if demand_ns == 0 && queue.jobs.is_empty() && queue.frozen == 0 && self.frozen == 0 {
-            self.finish(now, job);
+        if demand_ns == 0
+            && queue.jobs.is_empty()
+            && queue.freeze_count == 0
+            && self.freeze_count == 0
+        {
+            self.record_finished_job(now, job);
             return;
         }
-        let remaining = u128::from(demand_ns) * u128::from(MILLION);
-        queue.jobs.push_back(Job { id: job, remaining });
-        if queue.jobs.len() == 1 && queue.frozen == 0 {
+        let remaining_work = u128::from(demand_ns) * u128::from(MILLION);
+        queue.jobs.push_back(QueuedJob { id: job, remaining_work });
+        if queue.jobs.len() == 1 && queue.freeze_count == 0 {
             self.make_runnable(now, key);
         }
     }
 
     /// The time of the next event: a completion, or the end of a slice while another key is
     /// waiting.
-    pub fn next(&self) -> Option<Time> {
-        if !self.finished.is_empty() {
-            return Some(self.finished_at);
+    pub fn next_event_time(&self) -> Option<Time> {
+        if !self.finished_jobs.is_empty() {
+            return Some(self.last_finished_at);
         }
         self.next_event().map(|event| event.0)
+    }
+
+    /// The released name of [`Self::next_event_time`].
+    #[doc(hidden)]
+    pub fn next(&self) -> Option<Time> {
+        self.next_event_time()
     }
 
     /// Processes all events up to `now`, and appends the completed jobs to `done` in order of
     /// completion.
     pub fn advance(&mut self, now: Time, done: &mut Vec<u64>) {
-        self.run_to(now);
-        done.append(&mut self.finished);
+        self.process_events_until(now);
+        done.append(&mut self.finished_jobs);
     }
 
     /// Freezes all servers. Running jobs keep their server but make no progress. Freezes nest.
     pub fn freeze(&mut self, now: Time) {
-        self.run_to(now);
-        if self.frozen == 0 {
-            self.charge_all(now);
+        self.process_events_until(now);
+        if self.freeze_count == 0 {
+            self.deduct_all_progress(now);
         }
-        self.frozen += 1;
+        self.freeze_count += 1;
     }
 
     /// Undoes one `freeze`. After the last one, all jobs continue where they stopped.
@@ -132,29 +142,29 @@ impl<K: Ord + Copy> RoundRobin<K> {
     /// # Panics
     /// If nothing was frozen.
     pub fn thaw(&mut self, now: Time) {
-        assert!(self.frozen > 0, "thaw without freeze");
-        self.frozen -= 1;
-        if self.frozen > 0 {
+        assert!(self.freeze_count > 0, "thaw without freeze");
+        self.freeze_count -= 1;
+        if self.freeze_count > 0 {
             return;
         }
         for running in self.servers.iter_mut().flatten() {
             running.slice_end = running.slice_end.saturating_add(now - running.charged_until);
             running.charged_until = now;
         }
-        self.reschedule_all();
+        self.update_completion_times();
     }
 
     /// Freezes one key. Its jobs keep their progress, but the key releases its server. Freezes
     /// nest.
     pub fn freeze_key(&mut self, now: Time, key: K) {
-        self.run_to(now);
+        self.process_events_until(now);
         let queue = self.queues.entry(key).or_default();
-        queue.frozen += 1;
-        if queue.frozen > 1 {
+        queue.freeze_count += 1;
+        if queue.freeze_count > 1 {
             return;
         }
-        match queue.server {
-            Some(server) => self.release(now, server),
+        match queue.running_on_server {
+            Some(server) => self.release_server(now, server),
             None => self.run_queue.retain(|k| *k != key),
         }
     }
@@ -164,11 +174,11 @@ impl<K: Ord + Copy> RoundRobin<K> {
     /// # Panics
     /// If the key was not frozen.
     pub fn thaw_key(&mut self, now: Time, key: K) {
-        self.run_to(now);
+        self.process_events_until(now);
         let queue = self.queues.entry(key).or_default();
-        assert!(queue.frozen > 0, "thaw without freeze");
-        queue.frozen -= 1;
-        if queue.frozen == 0 && !queue.jobs.is_empty() {
+        assert!(queue.freeze_count > 0, "thaw without freeze");
+        queue.freeze_count -= 1;
+        if queue.freeze_count == 0 && !queue.jobs.is_empty() {
             self.make_runnable(now, key);
         }
     }
@@ -176,23 +186,23 @@ impl<K: Ord + Copy> RoundRobin<K> {
     /// Sets the speed in parts per million of normal speed. The minimum is 1; use `freeze` to stop
     /// entirely.
     pub fn set_speed(&mut self, now: Time, ppm: u32) {
-        self.run_to(now);
-        if self.frozen == 0 {
-            self.charge_all(now);
+        self.process_events_until(now);
+        if self.freeze_count == 0 {
+            self.deduct_all_progress(now);
         }
-        self.speed = ppm.max(1);
-        self.reschedule_all();
+        self.speed_ppm = ppm.max(1);
+        self.update_completion_times();
     }
 
     /// The speed in parts per million of normal speed.
     pub fn speed(&self) -> u32 {
-        self.speed
+        self.speed_ppm
     }
 
     /// Removes the jobs and freezes of the keys that match `f`. Returns the removed jobs, ordered
     /// by key and then by queue position. Jobs that completed before `now` are not included.
     pub fn drop_keys(&mut self, now: Time, f: impl Fn(K) -> bool) -> Vec<u64> {
-        self.run_to(now);
+        self.process_events_until(now);
         self.run_queue.retain(|k| !f(*k));
         let mut dropped = Vec::new();
         let mut idle = Vec::new();
@@ -201,37 +211,39 @@ impl<K: Ord + Copy> RoundRobin<K> {
                 return true;
             }
             dropped.extend(queue.jobs.iter().map(|job| job.id));
-            idle.extend(queue.server);
+            idle.extend(queue.running_on_server);
             false
         });
         for &server in &idle {
             self.servers[server] = None;
         }
         for server in idle {
-            self.serve_next(now, server);
+            self.start_next_slice(now, server);
         }
         dropped
     }
 
     /// Removes one unfinished job. Returns whether it was found.
     pub fn drop_job(&mut self, now: Time, key: K, job: u64) -> bool {
-        self.run_to(now);
+        self.process_events_until(now);
         let Some(queue) = self.queues.get_mut(&key) else { return false };
         let Some(i) = queue.jobs.iter().position(|j| j.id == job) else { return false };
         queue.jobs.remove(i);
         let empty = queue.jobs.is_empty();
-        let server = queue.server;
+        let server = queue.running_on_server;
         match server {
             Some(server) if empty => {
-                queue.server = None;
+                queue.running_on_server = None;
                 self.servers[server] = None;
-                self.serve_next(now, server);
+                self.start_next_slice(now, server);
             }
             Some(server) if i == 0 => {
-                if let Some(running) = self.servers[server].as_mut().filter(|_| self.frozen == 0) {
+                if let Some(running) =
+                    self.servers[server].as_mut().filter(|_| self.freeze_count == 0)
+                {
                     running.charged_until = now;
                 }
-                self.reschedule(server);
+                self.update_completion_time(server);
             }
             None if empty => self.run_queue.retain(|k| *k != key),
             _ => {}
@@ -258,17 +270,17 @@ impl<K: Ord + Copy> RoundRobin<K> {
     }
 
     fn next_event(&self) -> Option<(Time, ServerEvent, usize)> {
-        if self.frozen > 0 {
+        if self.freeze_count > 0 {
             return None;
         }
         let contended = !self.run_queue.is_empty();
         let mut first: Option<(Time, ServerEvent, usize)> = None;
         for (server, running) in self.servers.iter().enumerate() {
             let Some(running) = running else { continue };
-            let event = if contended && running.slice_end < running.completes_at {
+            let event = if contended && running.slice_end < running.job_completes_at {
                 (running.slice_end, ServerEvent::SliceEnds, server)
             } else {
-                (running.completes_at, ServerEvent::Completes, server)
+                (running.job_completes_at, ServerEvent::JobCompletes, server)
             };
             if first.is_none_or(|f| event < f) {
                 first = Some(event);
@@ -277,36 +289,36 @@ impl<K: Ord + Copy> RoundRobin<K> {
         first
     }
 
-    fn run_to(&mut self, now: Time) {
+    fn process_events_until(&mut self, now: Time) {
         while let Some((at, event, server)) = self.next_event() {
             if at > now {
                 return;
             }
             match event {
-                ServerEvent::Completes => self.complete(at, server),
+                ServerEvent::JobCompletes => self.complete_running_job(at, server),
                 ServerEvent::SliceEnds => self.preempt(at, server),
             }
         }
     }
 
-    fn finish(&mut self, at: Time, job: u64) {
-        self.finished.push(job);
-        self.finished_at = at;
+    fn record_finished_job(&mut self, at: Time, job: u64) {
+        self.finished_jobs.push(job);
+        self.last_finished_at = at;
     }
 
-    fn complete(&mut self, at: Time, server: usize) {
+    fn complete_running_job(&mut self, at: Time, server: usize) {
         let running = self.servers[server].as_mut().expect("a completion has a server");
         let queue = self.queues.get_mut(&running.key).expect("a running key has a queue");
         let job = queue.jobs.pop_front().expect("a running key has a job");
         running.charged_until = at;
         if queue.jobs.is_empty() {
-            queue.server = None;
+            queue.running_on_server = None;
             self.servers[server] = None;
-            self.serve_next(at, server);
+            self.start_next_slice(at, server);
         } else {
-            self.reschedule(server);
+            self.update_completion_time(server);
         }
-        self.finish(at, job.id);
+        self.record_finished_job(at, job.id);
     }
 
     fn preempt(&mut self, at: Time, server: usize) {
@@ -314,22 +326,23 @@ impl<K: Ord + Copy> RoundRobin<K> {
         // Enqueue the key before releasing the server: with k keys on k servers, the same key may
         // run again.
         self.run_queue.push_back(key);
-        self.release(at, server);
+        self.release_server(at, server);
     }
 
     /// Takes the server away from its key, whose job keeps its remaining work.
-    fn release(&mut self, at: Time, server: usize) {
-        if self.frozen == 0 {
-            self.charge(at, server);
+    fn release_server(&mut self, at: Time, server: usize) {
+        if self.freeze_count == 0 {
+            self.deduct_progress(at, server);
         }
         let running = self.servers[server].take().expect("a busy server");
-        self.queues.get_mut(&running.key).expect("a running key has a queue").server = None;
-        self.serve_next(at, server);
+        self.queues.get_mut(&running.key).expect("a running key has a queue").running_on_server =
+            None;
+        self.start_next_slice(at, server);
     }
 
     fn make_runnable(&mut self, now: Time, key: K) {
         if let Some(server) = self.servers.iter().position(Option::is_none) {
-            self.serve(now, server, key);
+            self.start_slice(now, server, key);
             return;
         }
         if self.run_queue.is_empty() {
@@ -340,8 +353,8 @@ impl<K: Ord + Copy> RoundRobin<K> {
 
     /// Catches up on the slices that were renewed implicitly while no key was waiting.
     fn renew_slices(&mut self, now: Time) {
-        let quantum = self.quantum;
-        let frozen = self.frozen > 0;
+        let quantum = self.quantum_ns;
+        let frozen = self.freeze_count > 0;
         for running in self.servers.iter_mut().flatten() {
             let at = if frozen { running.charged_until } else { now };
             if running.slice_end <= at {
@@ -351,47 +364,48 @@ impl<K: Ord + Copy> RoundRobin<K> {
         }
     }
 
-    fn serve_next(&mut self, now: Time, server: usize) {
+    fn start_next_slice(&mut self, now: Time, server: usize) {
         if let Some(key) = self.run_queue.pop_front() {
-            self.serve(now, server, key);
+            self.start_slice(now, server, key);
         }
     }
 
-    fn serve(&mut self, now: Time, server: usize, key: K) {
-        let slice_end = now.saturating_add(self.quantum);
-        self.queues.get_mut(&key).expect("a runnable key has a queue").server = Some(server);
+    fn start_slice(&mut self, now: Time, server: usize, key: K) {
+        let slice_end = now.saturating_add(self.quantum_ns);
+        self.queues.get_mut(&key).expect("a runnable key has a queue").running_on_server =
+            Some(server);
         self.servers[server] =
-            Some(Running { key, charged_until: now, slice_end, completes_at: 0 });
-        self.reschedule(server);
+            Some(RunningSlice { key, charged_until: now, slice_end, job_completes_at: 0 });
+        self.update_completion_time(server);
     }
 
-    fn charge_all(&mut self, now: Time) {
+    fn deduct_all_progress(&mut self, now: Time) {
         for server in 0..self.servers.len() {
-            self.charge(now, server);
+            self.deduct_progress(now, server);
         }
     }
 
-    fn charge(&mut self, now: Time, server: usize) {
+    fn deduct_progress(&mut self, now: Time, server: usize) {
         let Some(running) = self.servers[server].as_mut() else { return };
         let queue = self.queues.get_mut(&running.key).expect("a running key has a queue");
         let job = queue.jobs.front_mut().expect("a running key has a job");
-        let work = u128::from(now - running.charged_until) * u128::from(self.speed);
-        job.remaining = job.remaining.saturating_sub(work);
+        let work = u128::from(now - running.charged_until) * u128::from(self.speed_ppm);
+        job.remaining_work = job.remaining_work.saturating_sub(work);
         running.charged_until = now;
     }
 
-    fn reschedule_all(&mut self) {
+    fn update_completion_times(&mut self) {
         for server in 0..self.servers.len() {
-            self.reschedule(server);
+            self.update_completion_time(server);
         }
     }
 
-    fn reschedule(&mut self, server: usize) {
+    fn update_completion_time(&mut self, server: usize) {
         let Some(running) = self.servers[server].as_mut() else { return };
         let job = self.queues[&running.key].jobs.front().expect("a running key has a job");
-        let ns = job.remaining.div_ceil(u128::from(self.speed));
+        let ns = job.remaining_work.div_ceil(u128::from(self.speed_ppm));
         let ns = u64::try_from(ns).unwrap_or(u64::MAX);
-        running.completes_at = running.charged_until.saturating_add(ns);
+        running.job_completes_at = running.charged_until.saturating_add(ns);
     }
 }
 

@@ -7,14 +7,14 @@ use proptest::prelude::*;
 
 use super::clock::HostClock;
 
-fn drifts() -> impl Strategy<Value = Vec<(u64, i64)>> {
+fn drift_changes_strategy() -> impl Strategy<Value = Vec<(u64, i64)>> {
     prop::collection::vec((0u64..10_000_000_000, -1_200_000i64..2_000_000), 0..10)
 }
 
 proptest! {
     #[test]
     fn monotonic_clock_never_goes_backwards(
-        origin in 0u64..1 << 60, drifts in drifts(),
+        origin in 0u64..1 << 60, drifts in drift_changes_strategy(),
         offsets in prop::collection::vec(0u64..5_000, 0..5),
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
@@ -37,7 +37,7 @@ proptest! {
 
     #[test]
     fn timer_fires_exactly_at_its_deadline(
-        origin in 0u64..1 << 60, drifts in drifts(), ahead in 0u64..1 << 40,
+        origin in 0u64..1 << 60, drifts in drift_changes_strategy(), ahead in 0u64..1 << 40,
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
         let mut now = 0;
@@ -68,7 +68,7 @@ proptest! {
         prop_assert_eq!((clock.mono(before + stopped_ns), clock.wall(before + stopped_ns)), (at_stop, wall));
         prop_assert_eq!(clock.true_time(Mono(at_stop.0 + ahead)), u64::MAX);
         prop_assert!(clock.true_time(at_stop) <= before);
-        clock.go_on(before + stopped_ns);
+        clock.restart(before + stopped_ns);
         prop_assert_eq!(clock.mono(before + stopped_ns + after), reference.mono(before + after));
         let at = clock.true_time(Mono(at_stop.0 + ahead));
         prop_assert!(at >= before + stopped_ns && clock.mono(at).0 >= at_stop.0 + ahead);
@@ -82,13 +82,13 @@ proptest! {
         let mut clock = HostClock::new(5, 1 << 50, 0);
         clock.set_drift(0, ppm);
         let reference = clock.clone();
-        clock.fall_asleep(before);
-        clock.fall_asleep(before + sleeps / 2);
-        clock.wake(before + sleeps);
+        clock.suspend(before);
+        clock.suspend(before + sleeps / 2);
+        clock.resume(before + sleeps);
         let now = before + sleeps + after;
         prop_assert_eq!((clock.mono(now), clock.wall(now)), (reference.mono(now), reference.wall(now)));
         let slept = reference.mono(before + sleeps).0 - reference.mono(before).0;
-        prop_assert_eq!((clock.slept(now), clock.slept(now + 99)), (slept, slept));
+        prop_assert_eq!((clock.total_suspended_ns(now), clock.total_suspended_ns(now + 99)), (slept, slept));
     }
 
     #[test]

@@ -6,15 +6,15 @@ use host::OpenMode;
 use host::unit::Size;
 use proptest::prelude::*;
 
-use super::files::{DamageReport, Files, Sector};
-use super::latent::{Cause, DamageKind, DamageVisibility};
+use super::files::{DamageReport, Files, SectorOutcome};
+use super::latent::{DamageCause, DamageKind, DamageVisibility};
 
-fn cause(shows: DamageVisibility, counts: DamageKind) -> Cause {
-    Cause { line: 3, shows, counts }
+fn damage_cause(shows: DamageVisibility, counts: DamageKind) -> DamageCause {
+    DamageCause { line: 3, shows, counts }
 }
 
 /// Returns a disk with one durable file, `f`, that contains `bytes`.
-fn disk(bytes: &[u8]) -> (Files, u64) {
+fn disk_with_file(bytes: &[u8]) -> (Files, u64) {
     let mut files = Files::new(Size(1 << 20));
     let file = files.open("f", OpenMode::Fresh).unwrap();
     files.append(file, bytes.to_vec().into()).unwrap();
@@ -23,7 +23,7 @@ fn disk(bytes: &[u8]) -> (Files, u64) {
     (files, file)
 }
 
-fn read_all(files: &Files, file: u64) -> Vec<u8> {
+fn read_whole_file(files: &Files, file: u64) -> Vec<u8> {
     files.read_at(file, 0, u64::MAX).to_bytes().to_vec()
 }
 
@@ -32,21 +32,21 @@ proptest! {
     fn bit_rot_appears_at_the_configured_moment_and_only_in_its_range(
         at in 0u64..4_000, len in 1u64..600, seed in any::<u64>(), when in 0usize..3,
     ) {
-        let (mut files, file) = disk(&[7; 5_000]);
+        let (mut files, file) = disk_with_file(&[7; 5_000]);
         let shows = [DamageVisibility::Now, DamageVisibility::Restart, DamageVisibility::PowerLoss][when];
-        files.rot(file, (at, len), seed, cause(shows, DamageKind::Damaged));
+        files.flip_bits(file, (at, len), seed, damage_cause(shows, DamageKind::Damaged));
         for (step, moment) in [DamageVisibility::Now, DamageVisibility::Restart, DamageVisibility::PowerLoss].into_iter().enumerate() {
             match moment {
                 DamageVisibility::Now => {}
                 DamageVisibility::Restart => files.crash(),
                 DamageVisibility::PowerLoss => drop(files.power_loss(&mut |_, _| 0, None)),
             }
-            let bytes = read_all(&files, file);
+            let bytes = read_whole_file(&files, file);
             let wrong: Vec<u64> = (0..5_000).filter(|i| bytes[*i as usize] != 7).collect();
             prop_assert_eq!(wrong.is_empty(), step < when, "{:?} at {:?}", shows, moment);
             prop_assert!(wrong.iter().all(|i| *i >= at && *i < at + len));
             prop_assert_eq!(files.durable_len("f"), 5_000, "bit rot must not change the durable length");
-            let toll = files.take_toll();
+            let toll = files.take_damage_report();
             prop_assert_eq!(toll.damaged, step == when);
             prop_assert_eq!(toll.lines.len(), usize::from(step == when));
         }
@@ -57,16 +57,16 @@ proptest! {
         at in 0u64..3_000, len in 1u64..900, from in 0u64..3_000, count in 1u64..900,
         unreadable in any::<bool>(),
     ) {
-        let (mut files, file) = disk(&[7; 5_000]);
-        let damage = cause(DamageVisibility::Restart, DamageKind::Damaged);
+        let (mut files, file) = disk_with_file(&[7; 5_000]);
+        let damage = damage_cause(DamageVisibility::Restart, DamageKind::Damaged);
         if unreadable {
-            files.spoil(file, (at, len), damage);
+            files.make_unreadable(file, (at, len), damage);
         } else {
-            files.rot(file, (at, len), 5, damage);
+            files.flip_bits(file, (at, len), 5, damage);
         }
         files.write_at(file, &[(from, vec![7; count as usize].into())]).unwrap();
         files.crash();
-        let bytes = read_all(&files, file);
+        let bytes = read_whole_file(&files, file);
         for i in 0..5_000u64 {
             let still_damaged = i >= at && i < at + len && !(i >= from && i < from + count);
             let bad = files.unreadable(file, i, 1).is_some();
@@ -74,7 +74,7 @@ proptest! {
             prop_assert!(!still_damaged || !unreadable || bad, "{}", i);
         }
         let fully_repaired = from <= at && from + count >= at + len;
-        prop_assert_eq!(files.take_toll().damaged, !fully_repaired);
+        prop_assert_eq!(files.take_damage_report().damaged, !fully_repaired);
         files.write_at(file, &[(0, vec![7; 5_000].into())]).unwrap();
         prop_assert!(files.unreadable(file, 0, u64::MAX).is_none());
     }
@@ -83,7 +83,7 @@ proptest! {
     fn lost_write_leaves_the_old_contents(
         writes in prop::collection::vec((0u64..2_000, 1u64..700), 1..6), lost in 0usize..6,
     ) {
-        let (mut files, file) = disk(&[1; 1_000]);
+        let (mut files, file) = disk_with_file(&[1; 1_000]);
         let mut naive = vec![1u8; 1_000];
         for (n, (at, len)) in writes.iter().enumerate() {
             let byte = n as u8 + 2;
@@ -91,16 +91,16 @@ proptest! {
             let end = (at + len) as usize;
             naive.resize(naive.len().max(end), 0);
             if n == lost {
-                files.lose_last(file, 1, cause(DamageVisibility::PowerLoss, DamageKind::Forgot));
+                files.lose_last(file, 1, damage_cause(DamageVisibility::PowerLoss, DamageKind::Forgot));
             } else {
                 naive[*at as usize..end].fill(byte);
             }
         }
         files.sync_end(files.sync_begin(file));
-        let cached = read_all(&files, file);
+        let cached = read_whole_file(&files, file);
         prop_assert_eq!(files.durable_len("f"), cached.len() as u64);
         files.power_loss(&mut |_, _| 0, None);
-        prop_assert_eq!(read_all(&files, file), naive);
+        prop_assert_eq!(read_whole_file(&files, file), naive);
     }
 
     #[test]
@@ -108,34 +108,34 @@ proptest! {
         synced in 0u64..2_000, lens in prop::collection::vec(1u64..1_500, 1..5),
         fates in prop::collection::vec(0u8..3, 20), kept in any::<u64>(),
     ) {
-        let (mut files, file) = disk(&vec![1; synced as usize]);
+        let (mut files, file) = disk_with_file(&vec![1; synced as usize]);
         for len in &lens {
             files.append(file, vec![2; *len as usize].into()).unwrap();
         }
         let fate = |number: u64| match fates[number as usize % 20] {
-            0 => Sector::There,
-            1 => Sector::Missing,
-            _ => Sector::Garbage(number),
+            0 => SectorOutcome::There,
+            1 => SectorOutcome::Missing,
+            _ => SectorOutcome::Garbage(number),
         };
         files.power_loss(&mut |_, n| kept % (n + 1), Some((512, &mut |_, number| fate(number))));
-        let bytes = read_all(&files, file);
+        let bytes = read_whole_file(&files, file);
         prop_assert!(bytes.len() as u64 >= synced);
         prop_assert!(bytes[..synced as usize].iter().all(|b| *b == 1), "durable bytes are not torn");
         for (i, byte) in bytes.iter().enumerate().skip(synced as usize) {
             match fate(i as u64 / 512) {
-                Sector::There => prop_assert_eq!(*byte, 2),
-                Sector::Missing => prop_assert_eq!(*byte, 0),
-                Sector::Garbage(_) => {}
+                SectorOutcome::There => prop_assert_eq!(*byte, 2),
+                SectorOutcome::Missing => prop_assert_eq!(*byte, 0),
+                SectorOutcome::Garbage(_) => {}
             }
         }
         prop_assert_eq!(files.durable_len("f"), bytes.len() as u64);
-        prop_assert_eq!(files.used(), bytes.len() as u64 - missing_bytes(&bytes, synced, &fate));
+        prop_assert_eq!(files.used(), bytes.len() as u64 - missing_sector_bytes(&bytes, synced, &fate));
     }
 }
 
 /// Counts the bytes in missing sectors. They are holes and use no disk space.
-fn missing_bytes(bytes: &[u8], from: u64, fate: &impl Fn(u64) -> Sector) -> u64 {
-    let is_missing = |i: &u64| fate(i / 512) == Sector::Missing;
+fn missing_sector_bytes(bytes: &[u8], from: u64, fate: &impl Fn(u64) -> SectorOutcome) -> u64 {
+    let is_missing = |i: &u64| fate(i / 512) == SectorOutcome::Missing;
     (from..bytes.len() as u64).filter(is_missing).count() as u64
 }
 
@@ -144,7 +144,7 @@ fn lying_fsync_loses_data_on_power_loss_unless_flushed_first() {
     for (flushed_at, real_fsync, final_len) in
         [(10, false, 1_500), (30, false, 1_000), (30, true, 1_600)]
     {
-        let (mut files, file) = disk(&[1; 1_000]);
+        let (mut files, file) = disk_with_file(&[1; 1_000]);
         files.append(file, vec![2; 500].into()).unwrap();
         files.sync_lies(files.sync_begin(file), flushed_at);
         assert_eq!(files.durable_len("f"), 1_500);
@@ -153,35 +153,38 @@ fn lying_fsync_loses_data_on_power_loss_unless_flushed_first() {
         if real_fsync {
             files.sync_end(files.sync_begin(file));
         }
-        files.settle(20);
+        files.complete_lying_fsyncs(20);
         assert_eq!(files.power_loss(&mut |_, _| 0, None).is_empty(), real_fsync);
         assert_eq!(files.len(file), final_len);
-        assert_eq!(files.take_toll().forgot, final_len == 1_000);
+        assert_eq!(files.take_damage_report().forgot, final_len == 1_000);
     }
 }
 
 #[test]
 fn lying_directory_fsync_loses_rename() {
     for flushed in [false, true] {
-        let (mut files, _) = disk(&[1; 10]);
+        let (mut files, _) = disk_with_file(&[1; 10]);
         files.rename("f", "g").unwrap();
         let mark = files.sync_dir_begin();
         files.sync_lies(mark, u64::MAX);
-        assert_eq!((files.durable_len("g"), files.believed_names()), (10, 1));
+        assert_eq!((files.durable_len("g"), files.falsely_acked_dir_ops()), (10, 1));
         if flushed {
-            files.settle_dir();
+            files.complete_lying_dir_fsyncs();
         }
         files.power_loss(&mut |_, _| 0, None);
         assert_eq!(files.find("g").is_some(), flushed);
-        assert_eq!(files.take_toll().forgot, !flushed);
+        assert_eq!(files.take_damage_report().forgot, !flushed);
     }
 }
 
 #[test]
 fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
-    let (mut files, file) = disk(&[1; 1_000]);
+    let (mut files, file) = disk_with_file(&[1; 1_000]);
     files.append(file, vec![2; 500].into()).unwrap();
-    files.sync_failed(files.sync_begin(file), cause(DamageVisibility::PowerLoss, DamageKind::Told));
+    files.sync_failed(
+        files.sync_begin(file),
+        damage_cause(DamageVisibility::PowerLoss, DamageKind::Told),
+    );
     files.append(file, vec![3; 100].into()).unwrap();
     files.sync_end(files.sync_begin(file));
     assert_eq!(
@@ -190,7 +193,7 @@ fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
         "a later successful fsync does not cover the failed bytes"
     );
     assert!(
-        read_all(&files, file)[1_000..1_500].iter().all(|b| *b == 2),
+        read_whole_file(&files, file)[1_000..1_500].iter().all(|b| *b == 2),
         "the page cache still has the data"
     );
     // Writing the bytes again and calling fsync makes them durable.
@@ -199,9 +202,9 @@ fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
     rewritten.sync_end(rewritten.sync_begin(file));
     assert_eq!(rewritten.durable_len("f"), 1_600);
     files.power_loss(&mut |_, _| 0, None);
-    let bytes = read_all(&files, file);
+    let bytes = read_whole_file(&files, file);
     assert!(bytes[1_000..1_500].iter().all(|b| *b == 0) && bytes[1_500..].iter().all(|b| *b == 3));
-    let toll = files.take_toll();
+    let toll = files.take_damage_report();
     assert_eq!(
         toll,
         DamageReport::default(),
@@ -211,12 +214,12 @@ fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
 
 #[test]
 fn failed_fsync_may_revert_file_contents() {
-    let (mut files, file) = disk(&[1; 1_000]);
+    let (mut files, file) = disk_with_file(&[1; 1_000]);
     files.write_at(file, &[(500, vec![2; 1_000].into())]).unwrap();
     let mark = files.sync_begin(file);
     files.write_at(file, &[(900, vec![3; 10].into())]).unwrap();
-    files.sync_failed(mark, cause(DamageVisibility::Now, DamageKind::Told));
-    let bytes = read_all(&files, file);
+    files.sync_failed(mark, damage_cause(DamageVisibility::Now, DamageKind::Told));
+    let bytes = read_whole_file(&files, file);
     assert_eq!(
         (bytes.len(), bytes[899], bytes[900], bytes[910], bytes[1_400]),
         (1_500, 1, 3, 1, 0)
@@ -225,11 +228,11 @@ fn failed_fsync_may_revert_file_contents() {
 
 #[test]
 fn log_tail_is_exempt_from_corruption_until_later_fsyncs() {
-    let (mut files, file) = disk(&[1; 1_000]);
+    let (mut files, file) = disk_with_file(&[1; 1_000]);
     for n in 1..=4u64 {
         let sealed = if n < 4 { 0 } else { 1_000 };
-        assert_eq!(files.sound_len("f", true), sealed, "after {n} fsyncs");
-        assert_eq!(files.sound_len("f", false), n * 1_000);
+        assert_eq!(files.corruptible_len("f", true), sealed, "after {n} fsyncs");
+        assert_eq!(files.corruptible_len("f", false), n * 1_000);
         if n < 4 {
             files.append(file, vec![1; 1_000].into()).unwrap();
             files.sync_end(files.sync_begin(file));
@@ -237,21 +240,21 @@ fn log_tail_is_exempt_from_corruption_until_later_fsyncs() {
     }
     files.append(file, vec![1; 1_000].into()).unwrap();
     files.sync_end(files.sync_begin(file));
-    assert_eq!(files.sound_len("f", true), 2_000);
+    assert_eq!(files.corruptible_len("f", true), 2_000);
 }
 
 #[test]
 fn disk_copy_has_only_durable_data_and_file_numbers_are_not_reused() {
-    let (mut files, file) = disk(&[1; 1_000]);
+    let (mut files, file) = disk_with_file(&[1; 1_000]);
     files.append(file, vec![2; 500].into()).unwrap();
-    let copy = files.copy();
+    let copy = files.durable_copy();
     assert_eq!(files.len(file), 1_500, "copying must not change the original");
     files.open("later", OpenMode::Fresh).unwrap();
     files.replace(copy);
     assert_eq!((files.list(""), files.len(file)), (vec!["f".to_string()], 1_000));
     assert_eq!(files.open("new", OpenMode::Fresh).unwrap(), 3, "file numbers are not reused");
     files.wipe();
-    assert_eq!((files.list(""), files.used(), files.bytes()), (vec![], 0, 0));
+    assert_eq!((files.list(""), files.used(), files.memory_bytes()), (vec![], 0, 0));
 }
 
 proptest! {
@@ -260,9 +263,9 @@ proptest! {
         at in 0u64..3_000, len in 1u64..900, from in 0u64..3_000, count in 1u64..900,
         truncate in any::<bool>(), synced in any::<bool>(),
     ) {
-        let (mut files, file) = disk(&[7; 5_000]);
-        prop_assert!(!files.meets_harm(file, 0, u64::MAX), "the file is not corrupted yet");
-        files.rot(file, (at, len), 5, cause(DamageVisibility::Now, DamageKind::Damaged));
+        let (mut files, file) = disk_with_file(&[7; 5_000]);
+        prop_assert!(!files.overlaps_corruption(file, 0, u64::MAX), "the file is not corrupted yet");
+        files.flip_bits(file, (at, len), 5, damage_cause(DamageVisibility::Now, DamageKind::Damaged));
         let to = if truncate {
             files.truncate(file, from).unwrap();
             u64::MAX
@@ -273,7 +276,7 @@ proptest! {
         let check = |files: &Files, repaired: bool| {
             for i in (0..5_000).step_by(7).chain([at, at + len - 1, from, from.saturating_sub(1)]) {
                 let corrupted = i >= at && i < at + len && !(repaired && i >= from && i < to);
-                prop_assert_eq!(files.meets_harm(file, i, 1), corrupted, "{}", i);
+                prop_assert_eq!(files.overlaps_corruption(file, i, 1), corrupted, "{}", i);
             }
             Ok(())
         };
@@ -289,9 +292,11 @@ proptest! {
 #[test]
 fn bytes_lost_by_a_reported_error_do_not_count_as_corruption() {
     for (counts, is_corrupt) in [(DamageKind::Told, false), (DamageKind::Forgot, true)] {
-        let (mut files, file) = disk(&[7; 5_000]);
-        files.rot(file, (100, 10), 5, cause(DamageVisibility::Now, counts));
-        assert_eq!(files.meets_harm(file, 0, 5_000), is_corrupt);
-        assert!(!files.meets_harm(file, 110, 90) && !files.meets_harm(file, 0, 100));
+        let (mut files, file) = disk_with_file(&[7; 5_000]);
+        files.flip_bits(file, (100, 10), 5, damage_cause(DamageVisibility::Now, counts));
+        assert_eq!(files.overlaps_corruption(file, 0, 5_000), is_corrupt);
+        assert!(
+            !files.overlaps_corruption(file, 110, 90) && !files.overlaps_corruption(file, 0, 100)
+        );
     }
 }

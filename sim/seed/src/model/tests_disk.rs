@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use host::unit::{Quantiles, Rate, Size};
 use proptest::prelude::*;
 
-use super::disk::{Cache, DiskParams};
+use super::disk::{DirtyPageTracker, DiskParams};
 
 fn disk_params() -> DiskParams {
     DiskParams {
@@ -23,43 +23,43 @@ fn disk_params() -> DiskParams {
 }
 
 #[derive(Clone, Debug)]
-enum Op {
+enum CacheOp {
     Write(u64, u64),
     StartWriteback(u64),
     FinishWriteback(u64, u64),
     RemoveFile(u64),
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn cache_op_strategy() -> impl Strategy<Value = CacheOp> {
     prop_oneof![
-        4 => (0u64..4, 0u64..300).prop_map(|(f, b)| Op::Write(f, b)),
-        2 => (0u64..4).prop_map(Op::StartWriteback),
-        2 => (0u64..4, 0u64..900).prop_map(|(f, b)| Op::FinishWriteback(f, b)),
-        1 => (0u64..4).prop_map(Op::RemoveFile),
+        4 => (0u64..4, 0u64..300).prop_map(|(f, b)| CacheOp::Write(f, b)),
+        2 => (0u64..4).prop_map(CacheOp::StartWriteback),
+        2 => (0u64..4, 0u64..900).prop_map(|(f, b)| CacheOp::FinishWriteback(f, b)),
+        1 => (0u64..4).prop_map(CacheOp::RemoveFile),
     ]
 }
 
 /// The expected cache state per file: (dirty bytes, in-flight bytes, time when it became dirty).
 type NaiveCache = BTreeMap<u64, (u64, u64, u64)>;
 
-fn apply(naive: &mut NaiveCache, now: u64, op: &Op) {
+fn apply_to_naive_cache(naive: &mut NaiveCache, now: u64, op: &CacheOp) {
     match op {
-        Op::Write(f, b) => {
+        CacheOp::Write(f, b) => {
             let n = naive.entry(*f).or_default();
             if n.0 == 0 {
                 n.2 = now;
             }
             n.0 += b;
         }
-        Op::StartWriteback(f) => {
+        CacheOp::StartWriteback(f) => {
             let n = naive.entry(*f).or_default();
             n.1 += std::mem::take(&mut n.0);
         }
-        Op::FinishWriteback(f, b) => {
+        CacheOp::FinishWriteback(f, b) => {
             let n = naive.entry(*f).or_default();
             n.1 -= n.1.min(*b);
         }
-        Op::RemoveFile(f) => {
+        CacheOp::RemoveFile(f) => {
             naive.remove(f);
         }
     }
@@ -67,32 +67,32 @@ fn apply(naive: &mut NaiveCache, now: u64, op: &Op) {
 
 proptest! {
     #[test]
-    fn cache_accounting_matches_naive_model(ops in prop::collection::vec((0u64..20, op()), 0..80)) {
-        let mut cache = Cache::new(&disk_params());
+    fn cache_accounting_matches_naive_model(ops in prop::collection::vec((0u64..20, cache_op_strategy()), 0..80)) {
+        let mut cache = DirtyPageTracker::new(&disk_params());
         let mut naive = NaiveCache::new();
         let mut now = 0;
         for (dt, op) in ops {
             now += dt;
-            apply(&mut naive, now, &op);
+            apply_to_naive_cache(&mut naive, now, &op);
             match op {
-                Op::Write(f, b) => cache.wrote(now, f, b),
-                Op::StartWriteback(f) => {
+                CacheOp::Write(f, b) => cache.wrote(now, f, b),
+                CacheOp::StartWriteback(f) => {
                     let before = cache.dirty(f);
-                    prop_assert_eq!(cache.take(f), before);
+                    prop_assert_eq!(cache.start_writeback(f), before);
                 }
-                Op::FinishWriteback(f, b) => cache.landed(f, b),
-                Op::RemoveFile(f) => cache.forget(f),
+                CacheOp::FinishWriteback(f, b) => cache.finish_writeback(f, b),
+                CacheOp::RemoveFile(f) => cache.forget(f),
             }
             for f in 0..4 {
                 let n = naive.get(&f).copied().unwrap_or_default();
-                prop_assert_eq!((cache.dirty(f), cache.flying(f)), (n.0, n.1));
+                prop_assert_eq!((cache.dirty(f), cache.in_flight_bytes(f)), (n.0, n.1));
             }
             let total: u64 = naive.values().map(|n| n.0 + n.1).sum();
             let waiting: u64 = naive.values().map(|n| n.0).sum();
             let oldest = naive.iter().filter(|(_, n)| n.0 > 0).map(|(f, n)| (n.2, *f)).min();
             prop_assert_eq!(cache.total(), total);
             prop_assert_eq!(cache.oldest(), oldest.map(|o| o.0));
-            prop_assert_eq!(cache.throttle(), (total > 1_000).then(|| total - 1_000));
+            prop_assert_eq!(cache.bytes_over_limit(), (total > 1_000).then(|| total - 1_000));
             let due = oldest.filter(|o| o.0 + 50 <= now || waiting > 500).map(|o| o.1);
             prop_assert_eq!(cache.writeback_due(now), due);
             match cache.writeback_next(now) {

@@ -4,9 +4,9 @@
 use host::unit::{Quantiles, Rate, Ratio, parse_quantiles};
 use proptest::prelude::*;
 
-use super::link::{Fate, Link, LinkParams};
+use super::link::{Link, LinkParams, TransmitOutcome};
 
-const MIN_LATENCY: u64 = 60_000;
+const MIN_LATENCY_NS: u64 = 60_000;
 
 fn link_params(bandwidth: u64, loss: u32) -> LinkParams {
     LinkParams {
@@ -33,10 +33,10 @@ proptest! {
         for (dt, bytes, latency, lost) in messages {
             now += dt;
             let fate = link.transmit(now, bytes, latency, lost);
-            let Fate::Arrives(alone) = fate else { continue };
+            let TransmitOutcome::Arrives(alone) = fate else { continue };
             let at = Link::in_order(alone, 0, last);
             prop_assert!(at >= last);
-            prop_assert!(at >= now + MIN_LATENCY);
+            prop_assert!(at >= now + MIN_LATENCY_NS);
             last = at;
         }
     }
@@ -52,7 +52,7 @@ proptest! {
         for (dt, bytes, latency, lost) in messages {
             now += dt;
             let fate = link.transmit(now, bytes, latency, lost);
-            let Fate::Arrives(at) = fate else { continue };
+            let TransmitOutcome::Arrives(at) = fate else { continue };
             last = Link::in_order(at, late, last);
             alone = Link::in_order(at, 0, alone);
             prop_assert_eq!(last, alone + late);
@@ -70,7 +70,7 @@ proptest! {
         let mut sent: Vec<(u64, u64)> = Vec::new();
         for (dt, bytes, latency, lost) in messages {
             now += dt;
-            let Fate::Arrives(at) = link.transmit_datagram(now, bytes, latency, lost) else {
+            let TransmitOutcome::Arrives(at) = link.transmit_datagram(now, bytes, latency, lost) else {
                 panic!("a datagram was lost although the loss rate is zero");
             };
             prop_assert_eq!(link.backlog_ns(now), at - now);
@@ -88,8 +88,8 @@ proptest! {
     fn unlimited_link_adds_only_latency(bytes in any::<u64>(), draw in any::<u64>()) {
         let mut link = Link::new(link_params(0, 0));
         link.extra_latency_ns = 5;
-        let expected = 1_000 + link.law.latency.at(draw) + 5;
-        prop_assert_eq!(link.transmit(1_000, bytes, draw, 0), Fate::Arrives(expected));
+        let expected = 1_000 + link.law.latency.sample_ns(draw) + 5;
+        prop_assert_eq!(link.transmit(1_000, bytes, draw, 0), TransmitOutcome::Arrives(expected));
         prop_assert_eq!(Link::in_order(expected, 8, expected + 9), expected + 9);
         prop_assert_eq!(Link::in_order(expected, 10, expected + 9), expected + 10);
     }
@@ -102,19 +102,19 @@ proptest! {
             for (now, bytes, latency, lost) in &messages {
                 let stream = link.transmit(*now, *bytes, *latency, *lost);
                 let datagram = link.transmit_datagram(*now, *bytes, *latency, *lost);
-                prop_assert_eq!((stream, datagram), (Fate::Held, Fate::Lost));
+                prop_assert_eq!((stream, datagram), (TransmitOutcome::Held, TransmitOutcome::Lost));
                 prop_assert_eq!(link.backlog_ns(*now), 0);
             }
             link.heal();
         }
         prop_assert!(!link.is_cut());
-        prop_assert!(matches!(link.transmit(0, 1, 0, 0), Fate::Arrives(_)));
+        prop_assert!(matches!(link.transmit(0, 1, 0, 0), TransmitOutcome::Arrives(_)));
     }
 
     #[test]
     fn higher_loss_rate_never_reduces_delay(a in 0u32..1_000_000, b in 0u32..1_000_000, draw in any::<u64>()) {
         let arrival = |loss| match Link::new(link_params(0, loss)).transmit(0, 1, 0, draw) {
-            Fate::Arrives(at) => at,
+            TransmitOutcome::Arrives(at) => at,
             _ => u64::MAX,
         };
         prop_assert!(arrival(a.min(b)) <= arrival(a.max(b)));
@@ -127,10 +127,10 @@ fn consecutive_losses_follow_the_loss_rate() {
     let mut counts = [0u32; 4];
     let samples = 1u64 << 16;
     for i in 0..samples {
-        let Fate::Arrives(at) = Link::new(law.clone()).transmit(0, 1, 0, i << 48) else {
+        let TransmitOutcome::Arrives(at) = Link::new(law.clone()).transmit(0, 1, 0, i << 48) else {
             continue;
         };
-        let delay = (at - MIN_LATENCY) / 200_000_000;
+        let delay = (at - MIN_LATENCY_NS) / 200_000_000;
         // 0, 1, 1 + 2, 1 + 2 + 4 timeouts.
         if let Some(n) = [0, 1, 3, 7].iter().position(|d| *d == delay) {
             counts[n] += 1;
@@ -144,8 +144,8 @@ fn consecutive_losses_follow_the_loss_rate() {
 fn total_loss_behaves_like_a_partition() {
     let mut link = Link::new(link_params(0, 0));
     link.lossy = vec![(Ratio(1_000_000), u64::MAX)];
-    assert_eq!(link.transmit(0, 1, 0, u64::MAX), Fate::Held);
-    assert_eq!(link.transmit_datagram(0, 1, 0, u64::MAX), Fate::Lost);
+    assert_eq!(link.transmit(0, 1, 0, u64::MAX), TransmitOutcome::Held);
+    assert_eq!(link.transmit_datagram(0, 1, 0, u64::MAX), TransmitOutcome::Lost);
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn retransmission_after_the_fault_ends_is_not_lost() {
     // Attempts come 0, 200, 600 and 1,400 ms after the first.
     for (until, delivered_ms) in [(0, 0), (1, 200), (201, 600), (600, 600), (601, 1_400)] {
         link.lossy = vec![(Ratio(0), u64::MAX), (Ratio(1_000_000), until * 1_000_000)];
-        let arrives = Fate::Arrives(delivered_ms * 1_000_000 + MIN_LATENCY);
+        let arrives = TransmitOutcome::Arrives(delivered_ms * 1_000_000 + MIN_LATENCY_NS);
         assert_eq!(link.transmit(0, 1, 0, 0), arrives, "{until}");
     }
 }

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::memory::{AllocError, Collector, Heap, MemoryParams};
 
-const BASELINE: u64 = 1_000;
+const RUNTIME_BASELINE_BYTES: u64 = 1_000;
 
 fn memory_params(collector: Collector) -> MemoryParams {
     MemoryParams {
@@ -17,7 +17,7 @@ fn memory_params(collector: Collector) -> MemoryParams {
         limit: 200_000,
         heap_limit: 100_000,
         object_max: 40_000,
-        baseline: BASELINE,
+        baseline: RUNTIME_BASELINE_BYTES,
         large_object: 1_000,
         young: 5_000,
         young_pause_ns: 70,
@@ -38,27 +38,27 @@ enum HeapOp {
 }
 
 /// Generates sizes near the thresholds between small, large and oversized objects.
-fn size() -> impl Strategy<Value = u64> {
+fn object_size_strategy() -> impl Strategy<Value = u64> {
     prop_oneof![4 => 0u64..1_200, 2 => 900u64..9_000, 1 => 30_000u64..41_000]
 }
 
-fn heap_op() -> impl Strategy<Value = HeapOp> {
+fn heap_op_strategy() -> impl Strategy<Value = HeapOp> {
     prop_oneof![
-        4 => size().prop_map(HeapOp::Claim),
-        3 => (any::<usize>(), size()).prop_map(|(i, b)| HeapOp::Resize(i, b)),
+        4 => object_size_strategy().prop_map(HeapOp::Claim),
+        3 => (any::<usize>(), object_size_strategy()).prop_map(|(i, b)| HeapOp::Resize(i, b)),
         2 => any::<usize>().prop_map(HeapOp::Release),
-        3 => size().prop_map(HeapOp::Allocate),
+        3 => object_size_strategy().prop_map(HeapOp::Allocate),
         1 => Just(HeapOp::Collect),
     ]
 }
 
-fn collector() -> impl Strategy<Value = Collector> {
+fn collector_strategy() -> impl Strategy<Value = Collector> {
     prop_oneof![Just(Collector::None), Just(Collector::DotnetServer), Just(Collector::V8)]
 }
 
 /// Applies an operation to the heap and to the map of live allocations. Returns the number of bytes
 /// allocated.
-fn apply(
+fn apply_heap_op(
     heap: &mut Heap,
     allocations: &mut BTreeMap<u64, u64>,
     op: &HeapOp,
@@ -97,7 +97,7 @@ fn apply(
 proptest! {
     #[test]
     fn heap_matches_naive_model(
-        collector in collector(), ops in prop::collection::vec(heap_op(), 1..200),
+        collector in collector_strategy(), ops in prop::collection::vec(heap_op_strategy(), 1..200),
     ) {
         let law = memory_params(collector);
         let mut heap = Heap::new(law);
@@ -108,18 +108,18 @@ proptest! {
         let mut dropped = 0;
         for op in &ops {
             let live = allocations.values().sum::<u64>();
-            match apply(&mut heap, &mut allocations, op) {
+            match apply_heap_op(&mut heap, &mut allocations, op) {
                 Ok(bytes) => {
                     allocated += bytes;
                     dropped += live + bytes - allocations.values().sum::<u64>();
                 }
                 Err((AllocError::Refused, bytes)) => {
-                    let after = live + BASELINE + bytes;
+                    let after = live + RUNTIME_BASELINE_BYTES + bytes;
                     prop_assert!(bytes > law.object_max || after > law.heap_limit);
                     prop_assert!(bytes > law.object_max || collector == Collector::DotnetServer);
                 }
                 Err((AllocError::Ended { held }, bytes)) => {
-                    prop_assert!(held > law.heap_limit && held >= live + BASELINE + bytes);
+                    prop_assert!(held > law.heap_limit && held >= live + RUNTIME_BASELINE_BYTES + bytes);
                     prop_assert!(collector != Collector::DotnetServer);
                     heap.clear();
                     allocations.clear();
@@ -129,7 +129,7 @@ proptest! {
             if let Some(collection) = heap.take_collection() {
                 freed += collection.garbage;
             }
-            prop_assert_eq!(heap.live(), BASELINE + allocations.values().sum::<u64>());
+            prop_assert_eq!(heap.live(), RUNTIME_BASELINE_BYTES + allocations.values().sum::<u64>());
             prop_assert_eq!(heap.held(), heap.live() + heap.garbage());
             let garbage = if collector == Collector::None { 0 } else { dropped - freed };
             prop_assert_eq!(heap.garbage(), garbage);
@@ -142,12 +142,12 @@ proptest! {
 
     #[test]
     fn full_collection_frees_exactly_the_garbage(
-        ops in prop::collection::vec(heap_op(), 1..100),
+        ops in prop::collection::vec(heap_op_strategy(), 1..100),
     ) {
         let mut heap = Heap::new(memory_params(Collector::DotnetServer));
         let mut allocations = BTreeMap::new();
         for op in &ops {
-            let _ = apply(&mut heap, &mut allocations, op);
+            let _ = apply_heap_op(&mut heap, &mut allocations, op);
         }
         heap.take_collection();
         let live = heap.live();
@@ -246,9 +246,12 @@ fn without_gc_memory_is_freed_immediately_and_peak_is_tracked() {
     heap.allocate(9_000).unwrap();
     heap.resize(claim, 10_000).unwrap();
     heap.collect();
-    assert_eq!((heap.held(), heap.garbage()), (BASELINE + 10_000, 0));
-    assert_eq!((heap.peak(), heap.allocated()), (BASELINE + 39_000, 39_000));
+    assert_eq!((heap.held(), heap.garbage()), (RUNTIME_BASELINE_BYTES + 10_000, 0));
+    assert_eq!((heap.peak(), heap.allocated()), (RUNTIME_BASELINE_BYTES + 39_000, 39_000));
     heap.clear();
-    assert_eq!((heap.held(), heap.peak()), (BASELINE, BASELINE + 39_000));
+    assert_eq!(
+        (heap.held(), heap.peak()),
+        (RUNTIME_BASELINE_BYTES, RUNTIME_BASELINE_BYTES + 39_000)
+    );
     assert_eq!(heap.take_collection(), None);
 }

@@ -8,7 +8,7 @@ use host::{Chunks, OpenMode};
 use proptest::prelude::*;
 
 use super::files::{Files, Survivor};
-use super::tests_files::{Harness, op};
+use super::tests_files::{FilesModelHarness, file_op_strategy};
 
 fn read_all_files(files: &Files) -> Vec<(String, Vec<u8>)> {
     let read = |name: String| {
@@ -22,21 +22,21 @@ fn read_all_files(files: &Files) -> Vec<(String, Vec<u8>)> {
 proptest! {
     #[test]
     fn recorded_power_loss_replays_exactly(
-        ops in prop::collection::vec(op(), 0..50), seed in any::<u64>(),
+        ops in prop::collection::vec(file_op_strategy(), 0..50), seed in any::<u64>(),
     ) {
-        let mut original = Harness::from_ops(&ops);
-        let mut replayed = Harness::from_ops(&ops);
+        let mut original = FilesModelHarness::from_ops(&ops);
+        let mut replayed = FilesModelHarness::from_ops(&ops);
         let record = original.power_loss(seed);
         let again = replayed.files.power_loss_exact(&record, None);
         prop_assert_eq!(again, record);
         prop_assert_eq!(read_all_files(&original.files), read_all_files(&replayed.files));
         prop_assert_eq!(original.files.space_left(), replayed.files.space_left());
-        prop_assert_eq!(original.files.bytes(), replayed.files.bytes());
+        prop_assert_eq!(original.files.memory_bytes(), replayed.files.memory_bytes());
     }
 
     #[test]
-    fn fsynced_data_survives_power_loss(ops in prop::collection::vec(op(), 0..50), seed in any::<u64>()) {
-        let mut world = Harness::from_ops(&ops);
+    fn fsynced_data_survives_power_loss(ops in prop::collection::vec(file_op_strategy(), 0..50), seed in any::<u64>()) {
+        let mut world = FilesModelHarness::from_ops(&ops);
         world.sync_all();
         let before = read_all_files(&world.files);
         for (name, bytes) in &before {
@@ -88,7 +88,7 @@ proptest! {
 
 /// Writes a temporary file, then performs the first `steps` steps of an atomic replace: fsync,
 /// rename, directory fsync. Returns whether the new contents are guaranteed to survive.
-fn replace(files: &mut Files, steps: usize) -> bool {
+fn run_atomic_replace_steps(files: &mut Files, steps: usize) -> bool {
     let tmp = files.open("tmp", OpenMode::Fresh).unwrap();
     files.append(tmp, vec![2; 4_000].into()).unwrap();
     if steps > 0 {
@@ -113,7 +113,7 @@ proptest! {
         files.append(old, vec![1; 3_000].into()).unwrap();
         files.sync_end(files.sync_begin(old));
         files.sync_dir();
-        let certain = replace(&mut files, steps);
+        let certain = run_atomic_replace_steps(&mut files, steps);
         let mut draws = draws.into_iter();
         files.power_loss(&mut |_, n| draws.next().unwrap() % (n + 1), None);
         let file = files.find("file").expect("the old name was durable");
@@ -138,7 +138,7 @@ fn file_can_vanish_if_its_directory_was_not_fsynced() {
         let mut expected = vec![lost("", 1), lost("new", 10)];
         expected.truncate(if synced { 1 } else { 2 });
         assert_eq!(files.power_loss(&mut |_, _| 0, None), expected);
-        assert_eq!((files.find("new"), files.bytes(), files.len(file)), (None, 0, 0));
+        assert_eq!((files.find("new"), files.memory_bytes(), files.len(file)), (None, 0, 0));
         assert!(files.append(file, vec![1].into()).is_err());
     }
 }
@@ -169,7 +169,7 @@ fn million_small_appends_have_no_storage_overhead() {
     }
     files.sync_dir();
     assert_eq!(files.durable_len("wal"), 100_000_000);
-    assert_eq!(files.bytes(), 100_000_000);
+    assert_eq!(files.memory_bytes(), 100_000_000);
 }
 
 #[test]

@@ -8,72 +8,72 @@ use proptest::prelude::*;
 use super::Time;
 use super::share::RoundRobin;
 
-const QUANTUM: u64 = 10;
+const QUANTUM_NS: u64 = 10;
 /// A `polls` pattern for `run_script` that processes every event at its own time.
-const POLL_ALWAYS: [u8; 1] = [1];
+const POLL_EVERY_EVENT: [u8; 1] = [1];
 
 #[derive(Clone, Debug)]
-enum Op {
+enum SchedulerOp {
     Submit(u8, u64),
     Freeze(u64),
     FreezeKey(u8, u64),
-    Speed(u32),
-    Drop(u8),
+    SetSpeed(u32),
+    DropKey(u8),
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn scheduler_op_strategy() -> impl Strategy<Value = SchedulerOp> {
     prop_oneof![
-        8 => (0u8..5, 0u64..60).prop_map(|(k, d)| Op::Submit(k, d)),
-        1 => (0u64..40).prop_map(Op::Freeze),
-        1 => (0u8..5, 0u64..40).prop_map(|(k, d)| Op::FreezeKey(k, d)),
-        1 => prop_oneof![Just(1_000_000u32), 300_000u32..3_000_000].prop_map(Op::Speed),
-        1 => (0u8..5).prop_map(Op::Drop),
+        8 => (0u8..5, 0u64..60).prop_map(|(k, d)| SchedulerOp::Submit(k, d)),
+        1 => (0u64..40).prop_map(SchedulerOp::Freeze),
+        1 => (0u8..5, 0u64..40).prop_map(|(k, d)| SchedulerOp::FreezeKey(k, d)),
+        1 => prop_oneof![Just(1_000_000u32), 300_000u32..3_000_000].prop_map(SchedulerOp::SetSpeed),
+        1 => (0u8..5).prop_map(SchedulerOp::DropKey),
     ]
 }
 
-fn script() -> impl Strategy<Value = Vec<(u64, Op)>> {
-    prop::collection::vec((0u64..30, op()), 1..40)
+fn script_strategy() -> impl Strategy<Value = Vec<(u64, SchedulerOp)>> {
+    prop::collection::vec((0u64..30, scheduler_op_strategy()), 1..40)
 }
 
 /// The completed and the dropped jobs. Completion times are exact only if every event was polled.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct JobLog {
-    done: Vec<(Time, u64)>,
+    completed: Vec<(Time, u64)>,
     dropped: Vec<u64>,
 }
 
 impl JobLog {
     /// Advances the scheduler to `until`, one event at a time.
-    fn advance(&mut self, share: &mut RoundRobin<u8>, until: Time) {
-        while let Some(at) = share.next().filter(|at| *at <= until) {
-            self.collect(share, at);
+    fn advance_event_by_event(&mut self, share: &mut RoundRobin<u8>, until: Time) {
+        while let Some(at) = share.next_event_time().filter(|at| *at <= until) {
+            self.collect_completions(share, at);
         }
-        self.collect(share, until);
+        self.collect_completions(share, until);
     }
 
-    fn collect(&mut self, share: &mut RoundRobin<u8>, at: Time) {
+    fn collect_completions(&mut self, share: &mut RoundRobin<u8>, at: Time) {
         let mut done = Vec::new();
         share.advance(at, &mut done);
-        self.done.extend(done.into_iter().map(|job| (at, job)));
+        self.completed.extend(done.into_iter().map(|job| (at, job)));
     }
 
-    fn after(&self, at: Time) -> Vec<(Time, u64)> {
-        self.done.iter().copied().filter(|d| d.0 > at).collect()
+    fn completed_after(&self, at: Time) -> Vec<(Time, u64)> {
+        self.completed.iter().copied().filter(|d| d.0 > at).collect()
     }
 
-    fn order(&self) -> Vec<u64> {
-        self.done.iter().map(|d| d.1).collect()
+    fn completion_order(&self) -> Vec<u64> {
+        self.completed.iter().map(|d| d.1).collect()
     }
 }
 
 /// Converts the script to absolute times, and adds a separate entry for the end of each freeze.
-fn timeline(script: &[(u64, Op)]) -> Vec<(Time, bool, Op)> {
+fn script_to_timeline(script: &[(u64, SchedulerOp)]) -> Vec<(Time, bool, SchedulerOp)> {
     let mut at = 0;
     let mut entries = Vec::new();
     for (dt, op) in script {
         at += dt;
         entries.push((at, true, op.clone()));
-        if let Op::Freeze(span) | Op::FreezeKey(_, span) = op {
+        if let SchedulerOp::Freeze(span) | SchedulerOp::FreezeKey(_, span) = op {
             entries.push((at + span, false, op.clone()));
         }
     }
@@ -83,49 +83,49 @@ fn timeline(script: &[(u64, Op)]) -> Vec<(Time, bool, Op)> {
 
 /// Runs a script. Before operation `i`, pending events are processed one by one if
 /// `polls[i % polls.len()]` is non-zero. After the last operation, all remaining events are.
-fn run_script(servers: u32, entries: &[(Time, bool, Op)], polls: &[u8]) -> JobLog {
-    let mut share = RoundRobin::new(servers, QUANTUM);
+fn run_script(servers: u32, entries: &[(Time, bool, SchedulerOp)], polls: &[u8]) -> JobLog {
+    let mut share = RoundRobin::new(servers, QUANTUM_NS);
     let mut log = JobLog::default();
     let mut frozen = [0u32; 5];
     for (job, (at, begins, op)) in entries.iter().enumerate() {
         if polls.get(job % polls.len().max(1)).is_some_and(|poll| *poll > 0) {
-            log.advance(&mut share, *at);
+            log.advance_event_by_event(&mut share, *at);
         }
         match (op, begins) {
-            (Op::Submit(key, demand), _) => share.submit(*at, *key, job as u64, *demand),
-            (Op::Freeze(_), true) => share.freeze(*at),
-            (Op::Freeze(_), false) => share.thaw(*at),
-            (Op::FreezeKey(key, _), true) => {
+            (SchedulerOp::Submit(key, demand), _) => share.submit(*at, *key, job as u64, *demand),
+            (SchedulerOp::Freeze(_), true) => share.freeze(*at),
+            (SchedulerOp::Freeze(_), false) => share.thaw(*at),
+            (SchedulerOp::FreezeKey(key, _), true) => {
                 frozen[*key as usize] += 1;
                 share.freeze_key(*at, *key);
             }
-            (Op::FreezeKey(key, _), false) if frozen[*key as usize] > 0 => {
+            (SchedulerOp::FreezeKey(key, _), false) if frozen[*key as usize] > 0 => {
                 frozen[*key as usize] -= 1;
                 share.thaw_key(*at, *key);
             }
-            (Op::FreezeKey(..), false) => {}
-            (Op::Speed(ppm), _) => share.set_speed(*at, *ppm),
-            (Op::Drop(key), _) => {
+            (SchedulerOp::FreezeKey(..), false) => {}
+            (SchedulerOp::SetSpeed(ppm), _) => share.set_speed(*at, *ppm),
+            (SchedulerOp::DropKey(key), _) => {
                 frozen[*key as usize] = 0;
                 log.dropped.extend(share.drop_keys(*at, |k| k == *key));
             }
         }
     }
-    log.advance(&mut share, 1_000_000);
-    assert_eq!((share.next(), share.busy()), (None, 0));
+    log.advance_event_by_event(&mut share, 1_000_000);
+    assert_eq!((share.next_event_time(), share.busy()), (None, 0));
     log
 }
 
-fn submitted(entries: &[(Time, bool, Op)]) -> Vec<(u64, u8)> {
-    let key = |(job, l): (usize, &(Time, bool, Op))| match l.2 {
-        Op::Submit(key, _) => Some((job as u64, key)),
+fn submitted_jobs(entries: &[(Time, bool, SchedulerOp)]) -> Vec<(u64, u8)> {
+    let key = |(job, l): (usize, &(Time, bool, SchedulerOp))| match l.2 {
+        SchedulerOp::Submit(key, _) => Some((job as u64, key)),
         _ => None,
     };
     entries.iter().enumerate().filter_map(key).collect()
 }
 
 /// Submits `jobs` jobs of 1 ns for each of `keys` keys, all at time zero.
-fn backlog(share: &mut RoundRobin<u8>, keys: u8, jobs: u64) {
+fn submit_backlog(share: &mut RoundRobin<u8>, keys: u8, jobs: u64) {
     for key in 0..keys {
         for job in 0..jobs {
             share.submit(0, key, u64::from(key) * jobs + job, 1);
@@ -136,27 +136,27 @@ fn backlog(share: &mut RoundRobin<u8>, keys: u8, jobs: u64) {
 proptest! {
     #[test]
     fn every_job_ends_once_and_in_key_order_regardless_of_polling(
-        servers in 1u32..5, script in script(), polls in prop::collection::vec(0u8..2, 1..9),
+        servers in 1u32..5, script in script_strategy(), polls in prop::collection::vec(0u8..2, 1..9),
     ) {
-        let entries = timeline(&script);
-        let log = run_script(servers, &entries, &POLL_ALWAYS);
-        let mut ended = log.order();
+        let entries = script_to_timeline(&script);
+        let log = run_script(servers, &entries, &POLL_EVERY_EVENT);
+        let mut ended = log.completion_order();
         ended.extend(&log.dropped);
         ended.sort_unstable();
-        let jobs = submitted(&entries);
+        let jobs = submitted_jobs(&entries);
         prop_assert_eq!(ended, jobs.iter().map(|j| j.0).collect::<Vec<_>>());
         for key in 0..5 {
             let mine = |job: &u64| jobs.contains(&(*job, key));
-            let done: Vec<u64> = log.order().into_iter().filter(mine).collect();
+            let done: Vec<u64> = log.completion_order().into_iter().filter(mine).collect();
             prop_assert!(done.is_sorted(), "key {}: {:?}", key, done);
         }
-        prop_assert!(log.done.is_sorted_by_key(|d| d.0));
+        prop_assert!(log.completed.is_sorted_by_key(|d| d.0));
         for polled in [run_script(servers, &entries, &[]), run_script(servers, &entries, &polls)] {
-            prop_assert_eq!(log.order(), polled.order());
+            prop_assert_eq!(log.completion_order(), polled.completion_order());
             prop_assert_eq!(&log.dropped, &polled.dropped);
             // After the script both runs process every event, so the completion times are exact.
             let last = entries.last().unwrap().0;
-            prop_assert_eq!(log.after(last), polled.after(last));
+            prop_assert_eq!(log.completed_after(last), polled.completed_after(last));
         }
     }
 
@@ -164,7 +164,7 @@ proptest! {
     fn jobs_of_one_key_run_sequentially(
         servers in 1u32..5, demands in prop::collection::vec(0u64..99, 1..20),
     ) {
-        let mut share = RoundRobin::new(servers, QUANTUM);
+        let mut share = RoundRobin::new(servers, QUANTUM_NS);
         let mut log = JobLog::default();
         let mut sum = 0;
         let mut expected = Vec::new();
@@ -174,15 +174,15 @@ proptest! {
             expected.push((sum, job as u64));
         }
         prop_assert!(share.busy() <= 1);
-        log.advance(&mut share, 1_000_000);
-        prop_assert_eq!(log.done, expected);
+        log.advance_event_by_event(&mut share, 1_000_000);
+        prop_assert_eq!(log.completed, expected);
     }
 
     #[test]
     fn no_server_idles_while_a_key_has_work(
         servers in 1u32..5, jobs in prop::collection::vec((0u8..6, 1u64..99), 1..40),
     ) {
-        let mut share = RoundRobin::new(servers, QUANTUM);
+        let mut share = RoundRobin::new(servers, QUANTUM_NS);
         let mut sums = [0u64; 6];
         for (job, (key, demand)) in jobs.iter().enumerate() {
             share.submit(0, *key, job as u64, *demand);
@@ -192,7 +192,7 @@ proptest! {
         let total = sums.iter().sum::<u64>();
         let longest = sums.iter().copied().max().unwrap();
         let mut end = 0;
-        while let Some(at) = share.next() {
+        while let Some(at) = share.next_event_time() {
             let backlogged = (0..6).filter(|key| share.queued(*key) > 0).count() as u32;
             prop_assert_eq!(share.busy(), servers.min(backlogged));
             share.advance(at, &mut Vec::new());
@@ -204,8 +204,8 @@ proptest! {
 
     #[test]
     fn backlogged_keys_stay_within_a_quantum(servers in 1u32..4, keys in 2u8..6, at in 0u64..400) {
-        let mut share = RoundRobin::new(servers, QUANTUM);
-        backlog(&mut share, keys, 500);
+        let mut share = RoundRobin::new(servers, QUANTUM_NS);
+        submit_backlog(&mut share, keys, 500);
         let mut done = Vec::new();
         share.advance(at, &mut done);
         let mut served = vec![0u64; usize::from(keys)];
@@ -215,7 +215,7 @@ proptest! {
         let busy = u64::from(servers).min(u64::from(keys));
         prop_assert_eq!(served.iter().sum::<u64>(), busy * at);
         let spread = served.iter().max().unwrap() - served.iter().min().unwrap();
-        prop_assert!(spread <= QUANTUM, "{:?}", served);
+        prop_assert!(spread <= QUANTUM_NS, "{:?}", served);
     }
 
     #[test]
@@ -224,20 +224,20 @@ proptest! {
         from in 0u64..300, span in 0u64..200, nested in 0u64..200,
     ) {
         let run = |freeze: bool| {
-            let mut share = RoundRobin::new(servers, QUANTUM);
+            let mut share = RoundRobin::new(servers, QUANTUM_NS);
             let mut log = JobLog::default();
             for (job, (key, demand)) in jobs.iter().enumerate() {
                 share.submit(0, *key, job as u64, *demand);
             }
             if freeze {
-                log.advance(&mut share, from);
+                log.advance_event_by_event(&mut share, from);
                 share.freeze(from);
                 share.freeze(from + nested.min(span));
                 share.thaw(from + span);
                 share.thaw(from + span);
             }
-            log.advance(&mut share, 1_000_000);
-            log.done
+            log.advance_event_by_event(&mut share, 1_000_000);
+            log.completed
         };
         let shift = |(at, job): (Time, u64)| (if at > from { at + span } else { at }, job);
         prop_assert_eq!(run(true), run(false).into_iter().map(shift).collect::<Vec<_>>());
@@ -249,7 +249,7 @@ proptest! {
         own in 1u64..99, before in any::<bool>(),
     ) {
         let run = |with_frozen: bool| {
-            let mut share = RoundRobin::new(servers, QUANTUM);
+            let mut share = RoundRobin::new(servers, QUANTUM_NS);
             let mut log = JobLog::default();
             if with_frozen && before {
                 share.submit(0, 9, 999, own);
@@ -263,12 +263,12 @@ proptest! {
             for (job, (key, demand)) in jobs.iter().enumerate() {
                 share.submit(0, *key, job as u64, *demand);
             }
-            log.advance(&mut share, 10_000);
+            log.advance_event_by_event(&mut share, 10_000);
             if with_frozen {
                 assert_eq!(share.queued(9), 1);
                 share.thaw_key(10_000, 9);
-                log.advance(&mut share, 20_000);
-                assert_eq!(log.done.pop(), Some((10_000 + own, 999)));
+                log.advance_event_by_event(&mut share, 20_000);
+                assert_eq!(log.completed.pop(), Some((10_000 + own, 999)));
             }
             log
         };
@@ -279,7 +279,7 @@ proptest! {
     fn work_is_the_integral_of_speed(
         demand in 1u64..5_000, speeds in prop::collection::vec((1u64..500, 1u32..3_000_000), 0..20),
     ) {
-        let mut share = RoundRobin::new(2, QUANTUM);
+        let mut share = RoundRobin::new(2, QUANTUM_NS);
         let mut log = JobLog::default();
         share.submit(0, 0, 7, demand);
         let mut at = 0u64;
@@ -295,30 +295,30 @@ proptest! {
             speed = next;
             share.set_speed(at, next);
         }
-        log.advance(&mut share, Time::MAX);
+        log.advance_event_by_event(&mut share, Time::MAX);
         let end = at + u64::try_from((all - work).div_ceil(u128::from(speed))).unwrap();
-        prop_assert_eq!(log.done, vec![(end, 7)]);
+        prop_assert_eq!(log.completed, vec![(end, 7)]);
     }
 }
 
 #[test]
 fn uncontended_job_needs_only_one_event() {
-    let mut share = RoundRobin::new(1, QUANTUM);
+    let mut share = RoundRobin::new(1, QUANTUM_NS);
     share.submit(0, 1, 1, 1_000_000);
-    assert_eq!(share.next(), Some(1_000_000));
+    assert_eq!(share.next_event_time(), Some(1_000_000));
     // The running time slice is renewed at multiples of the quantum, as if each expiry had been an
     // event.
     share.submit(25, 2, 2, 3);
-    assert_eq!(share.next(), Some(30));
+    assert_eq!(share.next_event_time(), Some(30));
     let mut done = Vec::new();
     share.advance(33, &mut done);
     assert_eq!(done, [2]);
-    assert_eq!(share.next(), Some(1_000_003));
+    assert_eq!(share.next_event_time(), Some(1_000_003));
 }
 
 #[test]
 fn dropping_a_job_starts_the_next_job_of_its_key() {
-    let mut share = RoundRobin::new(1, QUANTUM);
+    let mut share = RoundRobin::new(1, QUANTUM_NS);
     let mut done = Vec::new();
     share.submit(0, 0u8, 1, 30);
     share.submit(0, 0u8, 2, 5);
@@ -335,5 +335,5 @@ fn dropping_a_job_starts_the_next_job_of_its_key() {
     assert!(share.drop_job(17, 0, 2));
     share.submit(18, 1u8, 5, 2);
     share.advance(20, &mut done);
-    assert_eq!((done, share.busy(), share.next()), (vec![4, 5], 0, None));
+    assert_eq!((done, share.busy(), share.next_event_time()), (vec![4, 5], 0, None));
 }

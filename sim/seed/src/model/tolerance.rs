@@ -51,14 +51,26 @@ impl Tolerance {
 
     /// Returns whether this host's durable data may be corrupted detectably, and charges the host
     /// to the budget if so.
+    pub fn try_admit_damage(&mut self, host: usize) -> bool {
+        try_admit_host(&mut self.damaged, self.max_damaged, host)
+    }
+
+    /// The released name of [`Self::try_admit_damage`].
+    #[doc(hidden)]
     pub fn admits_damage(&mut self, host: usize) -> bool {
-        admit(&mut self.damaged, self.max_damaged, host)
+        self.try_admit_damage(host)
     }
 
     /// Returns whether this host may lose durable data undetectably, and charges the host to the
     /// budget if so.
+    pub fn try_admit_silent_loss(&mut self, host: usize) -> bool {
+        try_admit_host(&mut self.forgetful, self.max_forgetful, host)
+    }
+
+    /// The released name of [`Self::try_admit_silent_loss`].
+    #[doc(hidden)]
     pub fn admits_forgetting(&mut self, host: usize) -> bool {
-        admit(&mut self.forgetful, self.max_forgetful, host)
+        self.try_admit_silent_loss(host)
     }
 
     /// Formats a budget as it is written in a scenario, such as `damages = 2`.
@@ -70,7 +82,7 @@ impl Tolerance {
     }
 }
 
-fn admit(admitted: &mut BTreeSet<usize>, budget: usize, host: usize) -> bool {
+fn try_admit_host(admitted: &mut BTreeSet<usize>, budget: usize, host: usize) -> bool {
     if !admitted.contains(&host) && admitted.len() >= budget {
         return false;
     }
@@ -103,9 +115,9 @@ mod tests {
             let mut admitted = [BTreeSet::new(), BTreeSet::new()];
             for (forgetting, host) in requests {
                 let is_admitted = if forgetting {
-                    tolerance.admits_forgetting(host)
+                    tolerance.try_admit_silent_loss(host)
                 } else {
-                    tolerance.admits_damage(host)
+                    tolerance.try_admit_damage(host)
                 };
                 let hosts = &mut admitted[usize::from(forgetting)];
                 let budget = [damages, forgets][usize::from(forgetting)];

@@ -16,22 +16,24 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use host::settings::{Setting, Text};
-use host::unit::{Size, nanos, parse_duration, show};
+use host::unit::{Size, nanos, parse_duration, show_duration};
 
-use super::expect::Expect;
-use super::{EACH, Fired, LatencyMode, Mask, Plan, When, WhenSpec, is_node, params};
+use super::expect::ExpectedOutcome;
+use super::{
+    EACH_OCCURRENCE, FiredFault, LatencyMode, Mask, Plan, When, WhenSpec, is_node_name, params,
+};
 use crate::Time;
 use crate::branch::Branch;
-use crate::doc::{Doc, Problem, Reader};
+use crate::doc::{Problem, SettingsReader, TomlDoc};
 use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
-use crate::verdict::Class;
+use crate::verdict::FailureClass;
 
 /// The format version that this program reads and writes.
-const FORMAT: u64 = 1;
+const PLAN_FORMAT_VERSION: u64 = 1;
 
 /// The value of `plan.weather` that turns off latency jitter.
-const CALM: &str = "calm";
+const NO_JITTER_KEYWORD: &str = "calm";
 
 impl Plan {
     /// Parses a plan file for a cluster of `nodes` hosts.
@@ -41,31 +43,36 @@ impl Plan {
         registry: &Registry,
         nodes: u64,
     ) -> Result<Plan, Vec<Problem>> {
-        let doc = Doc::parse(file, text, "")?;
-        let mut reader = Reader::new(&doc);
-        if let Some((key, why)) = fatal_error(&mut reader) {
-            reader.problem(key, why);
+        let doc = TomlDoc::parse(file, text, "")?;
+        let mut reader = SettingsReader::new(&doc);
+        if let Some((key, why)) = find_fatal_plan_error(&mut reader) {
+            reader.add_problem(key, why);
             return Err(reader.problems);
         }
         let mut plan = read_plan_table(&mut reader);
-        for i in 0..doc.count("fired") {
-            plan.exact.extend(read_fired(&mut reader, registry, &format!("fired.{i}"), nodes));
+        for i in 0..doc.count_tables("fired") {
+            plan.exact.extend(read_fired_fault(
+                &mut reader,
+                registry,
+                &format!("fired.{i}"),
+                nodes,
+            ));
         }
-        if doc.count("fired") == 0 {
-            reader.expect("", "fired");
+        if doc.count_tables("fired") == 0 {
+            reader.declare_key("", "fired");
         }
-        plan.mask = Mask::read(&mut reader);
-        plan.expect = read_expect(&mut reader);
+        plan.mask = Mask::read_tables(&mut reader);
+        plan.expect = read_expect_table(&mut reader);
         reader.finish();
         if reader.problems.is_empty() { Ok(plan) } else { Err(reader.problems) }
     }
 
     /// Serialises the plan in the format that `Plan::parse` reads. The faults in `drawn` are not
     /// included.
-    pub fn artifact(&self) -> String {
+    pub fn to_toml(&self) -> String {
         let mut out = String::from("[plan]\n");
         if let Some(scenario) = &self.scenario {
-            let _ = writeln!(out, "scenario = {}", quote(scenario));
+            let _ = writeln!(out, "scenario = {}", quote_toml_string(scenario));
         }
         if let Some(seed) = self.seed {
             let _ = writeln!(out, "seed = {seed}");
@@ -73,31 +80,37 @@ impl Plan {
         if let Some(branch) = self.branch {
             let _ = writeln!(out, "branch = \"{branch}\"");
         }
-        let _ = writeln!(out, "tool = {}", quote(env!("CARGO_PKG_VERSION")));
+        let _ = writeln!(out, "tool = {}", quote_toml_string(env!("CARGO_PKG_VERSION")));
         if self.sky == LatencyMode::Calm {
-            let _ = writeln!(out, "weather = {}", quote(CALM));
+            let _ = writeln!(out, "weather = {}", quote_toml_string(NO_JITTER_KEYWORD));
         }
         if let Some(load) = self.load {
-            let _ = writeln!(out, "load = \"{}\"", time(load));
+            let _ = writeln!(out, "load = \"{}\"", format_duration_ns(load));
         }
         if let Some(expect) = &self.expect {
-            expect.write(&mut out);
+            expect.write_toml(&mut out);
         }
         for fault in &self.exact {
-            fault.write(&mut out);
+            fault.write_toml(&mut out);
         }
-        out + &self.mask.show()
+        out + &self.mask.to_toml()
+    }
+
+    /// The released name of [`Self::to_toml`].
+    #[doc(hidden)]
+    pub fn artifact(&self) -> String {
+        self.to_toml()
     }
 }
 
-impl Expect {
-    fn write(&self, out: &mut String) {
+impl ExpectedOutcome {
+    fn write_toml(&self, out: &mut String) {
         let list = |items: &[String]| {
-            let quoted: Vec<String> = items.iter().map(|w| quote(w)).collect();
+            let quoted: Vec<String> = items.iter().map(|w| quote_toml_string(w)).collect();
             format!("[{}]", quoted.join(", "))
         };
-        let _ = writeln!(out, "\n[expect]\ncheck = {}", quote(&self.check));
-        let _ = writeln!(out, "class = {}", quote(&self.class));
+        let _ = writeln!(out, "\n[expect]\ncheck = {}", quote_toml_string(&self.check));
+        let _ = writeln!(out, "class = {}", quote_toml_string(&self.class));
         for (key, items) in [("plants", &self.plants), ("sets", &self.sets), ("mute", &self.mute)] {
             if !items.is_empty() {
                 let _ = writeln!(out, "{key} = {}", list(items));
@@ -106,45 +119,47 @@ impl Expect {
         if self.weave != 0 {
             let _ = writeln!(out, "weave = {}", self.weave);
         }
-        let _ = writeln!(out, "digest = {}\n\n[envelope]", quote(&self.digest));
+        let _ = writeln!(out, "digest = {}\n\n[envelope]", quote_toml_string(&self.digest));
         for (key, hash) in &self.envelope {
-            let _ = writeln!(out, "{key} = {}", quote(hash));
+            let _ = writeln!(out, "{key} = {}", quote_toml_string(hash));
         }
     }
 }
 
-impl Fired {
-    fn write(&self, out: &mut String) {
-        let _ = writeln!(out, "\n[[fired]]\nkind = {}", quote(&self.kind));
-        let hosts: Vec<String> = self.hosts.iter().map(|h| quote(h)).collect();
+impl FiredFault {
+    fn write_toml(&self, out: &mut String) {
+        let _ = writeln!(out, "\n[[fired]]\nkind = {}", quote_toml_string(&self.kind));
+        let hosts: Vec<String> = self.hosts.iter().map(|h| quote_toml_string(h)).collect();
         let _ = writeln!(out, "hosts = [{}]", hosts.join(", "));
         match &self.when {
             Some(When::Event { word, on, nth, after }) => {
-                let on = on.as_ref().map_or(String::new(), |on| format!("on = {}, ", quote(on)));
-                let word = quote(word);
-                let after = time(*after);
+                let on = on
+                    .as_ref()
+                    .map_or(String::new(), |on| format!("on = {}, ", quote_toml_string(on)));
+                let word = quote_toml_string(word);
+                let after = format_duration_ns(*after);
                 let _ = writeln!(
                     out,
                     "when = {{ event = {word}, {on}nth = {nth}, after = \"{after}\" }}"
                 );
             }
             _ => {
-                let _ = writeln!(out, "at = \"{}\"", time(self.at));
+                let _ = writeln!(out, "at = \"{}\"", format_duration_ns(self.at));
             }
         }
-        let _ = writeln!(out, "lasts = \"{}\"", time(self.lasts));
-        let _ = writeln!(out, "trigger = {}", quote(&self.trigger));
+        let _ = writeln!(out, "lasts = \"{}\"", format_duration_ns(self.lasts));
+        let _ = writeln!(out, "trigger = {}", quote_toml_string(&self.trigger));
         let _ = writeln!(out, "draws = \"{}.{}\"", self.origin.0, self.origin.1);
         for (key, value) in &self.params {
-            let _ = writeln!(out, "{key} = {}", quote(value));
+            let _ = writeln!(out, "{key} = {}", quote_toml_string(value));
         }
         for (host, list) in &self.survivors {
             for s in list {
                 let _ = writeln!(
                     out,
                     "[[fired.survivors]]\nhost = {}\npath = {}\ndirty = \"{}B\"\nkept = \"{}B\"",
-                    quote(host),
-                    quote(&s.path),
+                    quote_toml_string(host),
+                    quote_toml_string(&s.path),
                     s.dirty_bytes,
                     s.kept_bytes
                 );
@@ -153,100 +168,105 @@ impl Fired {
     }
 }
 
-fn quote(text: &str) -> String {
+fn quote_toml_string(text: &str) -> String {
     toml::Value::String(text.to_string()).to_string()
 }
 
-fn time(ns: Time) -> String {
-    show(Duration::from_nanos(ns))
+fn format_duration_ns(ns: Time) -> String {
+    show_duration(Duration::from_nanos(ns))
 }
 
 /// Returns the key and message of an error that makes further parsing pointless: an empty file or
 /// an unsupported format version.
-fn fatal_error(reader: &mut Reader<'_>) -> Option<(&'static str, String)> {
+fn find_fatal_plan_error(reader: &mut SettingsReader<'_>) -> Option<(&'static str, String)> {
     if reader.doc.keys().next().is_none() {
         return Some((
             "",
             "the file contains no plan; create one with `run --keep-plan`".to_string(),
         ));
     }
-    let format = reader.one("plan", "format").filter(|format| *format != FORMAT.to_string())?;
-    let tool_version = reader.one("plan", "tool").unwrap_or_else(|| "unknown".to_string());
+    let format = reader
+        .read_scalar("plan", "format")
+        .filter(|format| *format != PLAN_FORMAT_VERSION.to_string())?;
+    let tool_version = reader.read_scalar("plan", "tool").unwrap_or_else(|| "unknown".to_string());
     let why = format!(
         "this plan is in format {format}, written by version {tool_version}; this program reads format \
-         {FORMAT}. Replay it with the version that wrote it, or a later one"
+         {PLAN_FORMAT_VERSION}. Replay it with the version that wrote it, or a later one"
     );
     Some(("plan.format", why))
 }
 
 /// Reads `[plan]`.
-fn read_plan_table(reader: &mut Reader<'_>) -> Plan {
-    let scenario = reader.one("plan", "scenario");
-    reader.one("plan", "tool");
-    let branch = read_value(reader, "branch", Branch::parse);
+fn read_plan_table(reader: &mut SettingsReader<'_>) -> Plan {
+    let scenario = reader.read_scalar("plan", "scenario");
+    reader.read_scalar("plan", "tool");
+    let branch = read_plan_value(reader, "branch", Branch::parse);
     let seed = |text: &str| {
         text.parse::<u64>()
             .map_err(|_| format!("`{text}` is not a seed; expected a non-negative integer"))
     };
-    let seed = read_value(reader, "seed", seed);
-    let latency_mode = read_value(reader, "weather", |text| match text {
-        CALM => Ok(LatencyMode::Calm),
-        _ => Err(format!("unknown value `{text}`; the only allowed value is `{CALM}`")),
+    let seed = read_plan_value(reader, "seed", seed);
+    let latency_mode = read_plan_value(reader, "weather", |text| match text {
+        NO_JITTER_KEYWORD => Ok(LatencyMode::Calm),
+        _ => {
+            Err(format!("unknown value `{text}`; the only allowed value is `{NO_JITTER_KEYWORD}`"))
+        }
     });
-    let load = read_value(reader, "load", |text| parse_duration(text).map(nanos));
+    let load = read_plan_value(reader, "load", |text| parse_duration(text).map(nanos));
     Plan { scenario, branch, seed, sky: latency_mode.unwrap_or_default(), load, ..Plan::default() }
 }
 
 /// Reads and parses an optional key of `[plan]`.
-fn read_value<T>(
-    reader: &mut Reader<'_>,
+fn read_plan_value<T>(
+    reader: &mut SettingsReader<'_>,
     name: &str,
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Option<T> {
-    let text = reader.one("plan", name)?;
-    parse(&text).map_err(|why| reader.problem(&format!("plan.{name}"), why)).ok()
+    let text = reader.read_scalar("plan", name)?;
+    parse(&text).map_err(|why| reader.add_problem(&format!("plan.{name}"), why)).ok()
 }
 
 /// Reads `[expect]` and `[envelope]`, if present.
-fn read_expect(reader: &mut Reader<'_>) -> Option<Expect> {
+fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome> {
     if !reader.doc.has_table("expect") {
-        reader.expect("", "expect");
-        reader.expect("", "envelope");
+        reader.declare_key("", "expect");
+        reader.declare_key("", "envelope");
         return None;
     }
-    let mut read_key = |name: &str| reader.one("expect", name);
+    let mut read_key = |name: &str| reader.read_scalar("expect", name);
     let check = read_key("check").unwrap_or_default();
     let class = read_key("class").unwrap_or_default();
     let weave = read_key("weave");
     let digest = read_key("digest").unwrap_or_default();
     if check.is_empty() {
-        reader.problem(
+        reader.add_problem(
             "expect",
             "missing key `check`: a saved plan must name the check that it violates",
         );
     }
-    if !Class::ALL.iter().any(|c| c.word() == class) {
-        let hint = params::hint(&class, Class::ALL.iter().map(|c| c.word()));
-        reader.problem("expect.class", format!("unknown failure class `{class}`{hint}"));
+    if !FailureClass::ALL.iter().any(|c| c.word() == class) {
+        let hint = params::unknown_name_hint(&class, FailureClass::ALL.iter().map(|c| c.word()));
+        reader.add_problem("expect.class", format!("unknown failure class `{class}`{hint}"));
     }
     let weave = weave.map_or(Some(0), |text| text.parse().ok());
     if weave.is_none() {
-        reader.problem(
+        reader.add_problem(
             "expect.weave",
             "expected a non-negative integer (the number of the task interleaving)",
         );
     }
-    let [plants, sets, mute] = ["plants", "sets", "mute"].map(|name| reader.many("expect", name));
+    let [plants, sets, mute] =
+        ["plants", "sets", "mute"].map(|name| reader.read_list("expect", name));
     if let Some(bad) = sets.iter().find(|set| !set.contains('=')) {
-        reader.problem("expect.sets", format!("`{bad}` is not KEY=VALUE"));
+        reader.add_problem("expect.sets", format!("`{bad}` is not KEY=VALUE"));
     }
     let mut envelope = BTreeMap::new();
     for name in reader.doc.children("envelope") {
-        let hash = reader.one("envelope", &name);
+        let hash = reader.read_scalar("envelope", &name);
         envelope.extend(hash.map(|hash| (name, hash)));
     }
-    reader.expect("", "envelope");
-    Some(Expect { check, class, plants, sets, mute, weave: weave?, digest, envelope })
+    reader.declare_key("", "envelope");
+    Some(ExpectedOutcome { check, class, plants, sets, mute, weave: weave?, digest, envelope })
 }
 
 host::settings! {
@@ -266,40 +286,42 @@ host::settings! {
     }
 }
 
-fn read_fired(
-    reader: &mut Reader<'_>,
+fn read_fired_fault(
+    reader: &mut SettingsReader<'_>,
     registry: &Registry,
     section: &str,
     nodes: u64,
-) -> Option<Fired> {
+) -> Option<FiredFault> {
     let head: FiredHead = reader.settings(section, "");
-    let hosts = reader.many(section, "hosts");
-    if let Some(host) = hosts.iter().find(|h| !is_node(h, nodes)) {
+    let hosts = reader.read_list(section, "hosts");
+    if let Some(host) = hosts.iter().find(|h| !is_node_name(h, nodes)) {
         let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
-        reader.problem(&format!("{section}.hosts"), text);
+        reader.add_problem(&format!("{section}.hosts"), text);
     }
     let Some(definition) = registry.fault(&head.kind.0) else {
-        let hint = params::hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
-        reader
-            .problem(&format!("{section}.kind"), format!("unknown fault `{}`{hint}", head.kind.0));
+        let hint = params::unknown_name_hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
+        reader.add_problem(
+            &format!("{section}.kind"),
+            format!("unknown fault `{}`{hint}", head.kind.0),
+        );
         return None;
     };
     let mut params = Params::new();
     reader.fields(section, "", &definition.fields, &mut |name, text| {
         params.insert(name.to_string(), text.to_string());
-        definition.takes(name, text)
+        definition.validate_param(name, text)
     });
     let mut survivors: Vec<(String, Vec<Survivor>)> = Vec::new();
-    for i in 0..reader.doc.count(&format!("{section}.survivors")) {
+    for i in 0..reader.doc.count_tables(&format!("{section}.survivors")) {
         let entry_key = format!("{section}.survivors.{i}");
-        let host = reader.one(&entry_key, "host").unwrap_or_default();
-        let path = reader.one(&entry_key, "path").unwrap_or_default();
+        let host = reader.read_scalar(&entry_key, "host").unwrap_or_default();
+        let path = reader.read_scalar(&entry_key, "path").unwrap_or_default();
         let mut size = |name: &str| {
-            let text = reader.one(&entry_key, name)?;
+            let text = reader.read_scalar(&entry_key, name)?;
             <Size as Setting>::parse(&text, "").ok().map(|s| s.0)
         };
         let (Some(dirty_bytes), Some(kept_bytes)) = (size("dirty"), size("kept")) else {
-            reader.problem(
+            reader.add_problem(
                 &entry_key,
                 "a `survivors` entry needs `dirty` and `kept`, both as sizes such as \"512B\"",
             );
@@ -311,7 +333,7 @@ fn read_fired(
             _ => survivors.push((host, vec![survivor])),
         }
     }
-    reader.expect(section, "survivors");
+    reader.declare_key(section, "survivors");
     let at = nanos(head.at);
     let lasts = nanos(head.lasts);
     let kind = head.kind.0;
@@ -326,30 +348,30 @@ fn read_fired(
             "`{}` is not valid; expected FAULT_INDEX.REPETITION, such as 3.1",
             head.draws.0
         );
-        reader.problem(&format!("{section}.draws"), text);
+        reader.add_problem(&format!("{section}.draws"), text);
         return None;
     };
-    let when = read_when(reader, registry, section, nodes);
-    Some(Fired { kind, params, hosts, at, trigger, lasts, survivors, origin, when })
+    let when = read_fired_trigger(reader, registry, section, nodes);
+    Some(FiredFault { kind, params, hosts, at, trigger, lasts, survivors, origin, when })
 }
 
 /// Reads the event trigger of a `[[fired]]` entry, if it has one.
-fn read_when(
-    reader: &mut Reader<'_>,
+fn read_fired_trigger(
+    reader: &mut SettingsReader<'_>,
     registry: &Registry,
     section: &str,
     nodes: u64,
 ) -> Option<When> {
     if !reader.doc.has_table(&format!("{section}.when")) {
-        if reader.one(section, "when").is_some() {
+        if reader.read_scalar(section, "when").is_some() {
             let text = "expected { event = .., nth = .., after = .. }; for a fixed time use `at`";
-            reader.problem(&format!("{section}.when"), text);
+            reader.add_problem(&format!("{section}.when"), text);
         }
         return None;
     }
     match WhenSpec::read(reader, registry, section, nodes)? {
         WhenSpec::Event { word, on, nth, after }
-            if nth.0 == nth.1 && nth.0 != EACH && after.min == after.max =>
+            if nth.0 == nth.1 && nth.0 != EACH_OCCURRENCE && after.min == after.max =>
         {
             let after = nanos(after.min);
             Some(When::Event { word, on, nth: nth.0, after })
@@ -357,7 +379,7 @@ fn read_when(
         _ => {
             let text =
                 "in a plan file, `nth` and `after` must be single values, not ranges or `each`";
-            reader.problem(&format!("{section}.when"), text);
+            reader.add_problem(&format!("{section}.when"), text);
             None
         }
     }

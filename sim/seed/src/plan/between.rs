@@ -10,22 +10,22 @@ use std::collections::BTreeSet;
 
 use host::settings::Setting;
 
-use super::names::is_node;
-use crate::doc::{Effective, Reader, Value};
+use super::names::is_node_name;
+use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
 
 /// Names that are resolved to hosts when the fault fires.
-const ROLES: [&str; 2] = ["leader", "follower"];
+const HOST_ROLE_KEYWORDS: [&str; 2] = ["leader", "follower"];
 
 /// Groups of host names. Empty if the fault selects its hosts with `on`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Between(pub Vec<Vec<String>>);
+pub struct HostGroups(pub Vec<Vec<String>>);
 
-impl Setting for Between {
+impl Setting for HostGroups {
     const KIND: &'static str = "groups of hosts";
 
-    fn parse(text: &str, _: &'static str) -> Result<Between, String> {
+    fn parse(text: &str, _: &'static str) -> Result<HostGroups, String> {
         if text.trim().is_empty() {
-            return Ok(Between::default());
+            return Ok(HostGroups::default());
         }
         let names = |group: &str| group.split_whitespace().map(str::to_string).collect();
         let groups: Vec<Vec<String>> = text.split(',').map(names).collect();
@@ -38,7 +38,7 @@ impl Setting for Between {
         let mut seen = BTreeSet::new();
         match groups.iter().flatten().find(|name| *name != "follower" && !seen.insert(*name)) {
             Some(name) => Err(format!("`{name}` is listed twice")),
-            None => Ok(Between(groups)),
+            None => Ok(HostGroups(groups)),
         }
     }
 
@@ -47,7 +47,7 @@ impl Setting for Between {
     }
 }
 
-impl Between {
+impl HostGroups {
     /// Splits `hosts`, the resolved hosts in order, into the groups.
     pub fn groups<'a>(&self, mut hosts: &'a [usize]) -> Vec<&'a [usize]> {
         let take = |group: &Vec<String>| {
@@ -60,38 +60,44 @@ impl Between {
 
     /// Reads the key `name` of a `[[fault]]`, written as a string, a list or a list of lists.
     pub(super) fn read(
-        r: &mut Reader<'_>,
+        r: &mut SettingsReader<'_>,
         section: &str,
         name: &str,
         nodes: u64,
-    ) -> Option<Between> {
-        let key = r.expect(section, name);
+    ) -> Option<HostGroups> {
+        let key = r.declare_key(section, name);
         let nested = (0..).map_while(|i| r.doc.get(&format!("{key}.{i}")));
         let (items, separator): (Vec<_>, _) = match r.doc.get(&key) {
             Some(item) => (vec![item], ","),
             None => (nested.collect(), " "),
         };
         let origin = items.first()?.place.clone();
-        let text = |item: &crate::doc::Item| match &item.value {
-            Value::One(text) => text.clone(),
-            Value::Many(names) => names.join(separator),
+        let text = |item: &crate::doc::LocatedValue| match &item.value {
+            RawValue::One(text) => text.clone(),
+            RawValue::Many(names) => names.join(separator),
         };
         let value = items.into_iter().map(text).collect::<Vec<_>>().join(",");
         r.accept_below(&key);
-        let between = Between::parse(&value, "").and_then(|between| between.validate_hosts(nodes));
-        r.effective.push(Effective { key: key.clone(), value, origin });
+        let between =
+            HostGroups::parse(&value, "").and_then(|between| between.validate_hosts(nodes));
+        r.effective.push(EffectiveSetting { key: key.clone(), value, origin });
         for other in ["on", "others"].map(|name| format!("{section}.{name}")) {
             if r.doc.get(&other).is_some() {
-                r.problem(&other, format!("`{name}` already selects the hosts; remove this key"));
+                r.add_problem(
+                    &other,
+                    format!("`{name}` already selects the hosts; remove this key"),
+                );
             }
         }
         r.effective
             .retain(|e| e.key != format!("{section}.on") && e.key != format!("{section}.others"));
-        between.map_err(|why| r.problem(&key, why)).ok()
+        between.map_err(|why| r.add_problem(&key, why)).ok()
     }
 
-    fn validate_hosts(self, nodes: u64) -> Result<Between, String> {
-        let known = |name: &String| ROLES.contains(&name.as_str()) || is_node(name, nodes);
+    fn validate_hosts(self, nodes: u64) -> Result<HostGroups, String> {
+        let known = |name: &String| {
+            HOST_ROLE_KEYWORDS.contains(&name.as_str()) || is_node_name(name, nodes)
+        };
         match self.0.iter().flatten().find(|name| !known(name)) {
             Some(name) => {
                 Err(format!("`{name}` is not leader, follower, or a host from n1 to n{nodes}"))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The expected result of a saved plan, and the settings that produced it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expect {
+pub struct ExpectedOutcome {
     /// The check that was violated.
     pub check: String,
     /// The class of the failure, as JSON names it.

@@ -7,40 +7,45 @@
 use std::time::Duration;
 
 use host::Rng;
-use host::settings::{Setting, containing};
-use host::unit::{Ratio, Size, nanos, parse_duration, parse_ratio, parse_size, show};
+use host::settings::{Setting, candidates_containing};
+use host::unit::{Ratio, Size, nanos, parse_duration, parse_ratio, parse_size, show_duration};
 use host::unit::{show_ratio, show_size};
 
-use crate::fault::Changes;
-use crate::registry::{Definition, near};
+use crate::fault::NodeSettingOverrides;
+use crate::registry::{Definition, did_you_mean};
 
-type Parser = fn(&str) -> Option<u64>;
-type Formatter = fn(u64) -> String;
+type RangeBoundParser = fn(&str) -> Option<u64>;
+type RangeBoundFormatter = fn(u64) -> String;
 
 /// The parser and formatter for each type of value that can form a range.
-const RANGE_TYPES: [(Parser, Formatter); 4] = [
-    (|t| parse_duration(t).ok().map(nanos), |n| show(Duration::from_nanos(n))),
-    (|t| t.contains('%').then(|| parse_ratio(t).ok())?.map(|r| u64::from(r.0)), show_percentage),
+const RANGE_VALUE_CODECS: [(RangeBoundParser, RangeBoundFormatter); 4] = [
+    (|t| parse_duration(t).ok().map(nanos), |n| show_duration(Duration::from_nanos(n))),
+    (|t| t.contains('%').then(|| parse_ratio(t).ok())?.map(|r| u64::from(r.0)), format_percentage),
     (|t| parse_size(t).ok().map(|s| s.0), |n| show_size(Size(n))),
     (|t| t.trim().parse().ok(), |n| n.to_string()),
 ];
 
-fn show_percentage(ppm: u64) -> String {
+fn format_percentage(ppm: u64) -> String {
     show_ratio(Ratio(u32::try_from(ppm).unwrap_or(u32::MAX)))
 }
 
 /// Parses a range into its bounds and the formatter for its type of value.
-fn parse_range(text: &str) -> Option<(u64, u64, Formatter)> {
+fn parse_range(text: &str) -> Option<(u64, u64, RangeBoundFormatter)> {
     let (low, high) = text.split_once("..")?;
-    RANGE_TYPES.iter().find_map(|(read, show)| Some((read(low)?, read(high)?, *show)))
+    RANGE_VALUE_CODECS.iter().find_map(|(read, show)| Some((read(low)?, read(high)?, *show)))
 }
 
 /// Checks that every choice, and both bounds of every range, is a valid value for the parameter
 /// `name`.
-pub(super) fn check<T>(definition: &Definition<T>, name: &str, text: &str) -> Result<(), String> {
-    let validate = |value: &str| definition.takes(name, value.trim());
+pub(super) fn validate_param_spec<T>(
+    definition: &Definition<T>,
+    name: &str,
+    text: &str,
+) -> Result<(), String> {
+    let validate = |value: &str| definition.validate_param(name, value.trim());
     // A range inside a change of node settings is passed on unsampled. The node samples it itself.
-    let is_verbatim = definition.fields.iter().any(|f| f.name == name && f.kind == Changes::KIND);
+    let is_verbatim =
+        definition.fields.iter().any(|f| f.name == name && f.kind == NodeSettingOverrides::KIND);
     let range = |choice| str::split_once(choice, "..").filter(|_| !is_verbatim);
     text.split('|').map(str::trim).try_for_each(|choice| match range(choice) {
         None => validate(choice),
@@ -62,7 +67,7 @@ pub(super) fn check<T>(definition: &Definition<T>, name: &str, text: &str) -> Re
 }
 
 /// Picks a random choice and, if it is a range, samples a value from it.
-pub(super) fn draw(rng: &mut Rng, text: &str) -> String {
+pub(super) fn sample_param_value(rng: &mut Rng, text: &str) -> String {
     let choices: Vec<&str> = text.split('|').map(str::trim).collect();
     let choice = choices[rng.below(choices.len() as u64) as usize];
     match parse_range(choice) {
@@ -74,9 +79,9 @@ pub(super) fn draw(rng: &mut Rng, text: &str) -> String {
 /// Returns smaller candidates for shrinking a numeric value: a quarter, a half, and the value
 /// rounded down to one significant digit. A value without a unit is a count. The result is empty
 /// for non-numeric text and for values of 1 or less.
-pub fn simpler(text: &str) -> Vec<String> {
+pub fn shrink_candidates(text: &str) -> Vec<String> {
     let Some((value, show)) =
-        RANGE_TYPES.iter().find_map(|(read, show)| Some((read(text)?, *show)))
+        RANGE_VALUE_CODECS.iter().find_map(|(read, show)| Some((read(text)?, *show)))
     else {
         return Vec::new();
     };
@@ -89,9 +94,15 @@ pub fn simpler(text: &str) -> Vec<String> {
 
 /// Returns a hint to append to an error about an unknown name: `; did you mean ...?` for a close
 /// match, otherwise a list of the names that contain it, if any.
-pub(super) fn hint<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> String {
+pub(super) fn unknown_name_hint<'a>(
+    name: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> String {
     let candidates: Vec<&str> = candidates.into_iter().collect();
-    match (near(name, candidates.iter().copied()), &containing(name, candidates)[..]) {
+    match (
+        did_you_mean(name, candidates.iter().copied()),
+        &candidates_containing(name, candidates)[..],
+    ) {
         (near, containing) if !near.is_empty() || containing.is_empty() => near,
         (_, containing) => format!("; possible matches: {}", containing.join(", ")),
     }
@@ -108,7 +119,7 @@ mod tests {
 
     host::settings! {
         /// One setting of each type.
-        pub struct All {
+        pub struct AllTypesSettings {
             /// A duration.
             time: Duration = "1ms", "1ms..1s";
             /// A percentage.
@@ -118,47 +129,52 @@ mod tests {
             /// A count.
             count: u64 = "1", "1..9";
             /// A keyword.
-            word: host::settings::Word = "a", "a|b";
+            word: host::settings::Keyword = "a", "a|b";
             /// A rate.
             rate: host::unit::Rate = "1B/s";
         }
     }
 
-    fn checked(name: &str, text: &str) -> Result<(), String> {
-        let run = |_, _: All, _| std::future::pending();
-        check(&node("w", "A word.", &[], &[], |_| Ok(()), run), name, text)
+    fn validate_test_param(name: &str, text: &str) -> Result<(), String> {
+        let run = |_, _: AllTypesSettings, _| std::future::pending();
+        validate_param_spec(&node("w", "A word.", &[], &[], |_| Ok(()), run), name, text)
     }
 
-    fn rng(key: u8) -> host::Rng {
+    fn seeded_rng(key: u8) -> host::Rng {
         host::Rng::from_key([key; 32])
     }
 
     #[test]
     fn both_bounds_of_a_range_are_validated() {
-        assert_eq!(checked("time", "1ms..1s|3ms"), Ok(()));
-        assert!(checked("time", "1ms..2s").is_err(), "out of range");
-        assert!(checked("time", "1ms..2").is_err(), "no unit");
-        assert!(checked("time", "3ms..2ms").unwrap_err().contains("starts after it ends"));
-        assert!(checked("rate", "1B/s..2B/s").unwrap_err().contains("cannot sample from"));
-        assert_eq!(checked("share", "0.1%..0.4%"), Ok(()));
-        assert_eq!(checked("size", "1B..1MiB"), Ok(()));
-        assert_eq!(checked("count", "1..9"), Ok(()));
-        assert!(checked("count", "1..10").is_err());
-        assert_eq!(checked("word", "a|b"), Ok(()));
-        assert!(checked("word", "a|c").is_err());
+        assert_eq!(validate_test_param("time", "1ms..1s|3ms"), Ok(()));
+        assert!(validate_test_param("time", "1ms..2s").is_err(), "out of range");
+        assert!(validate_test_param("time", "1ms..2").is_err(), "no unit");
+        assert!(
+            validate_test_param("time", "3ms..2ms").unwrap_err().contains("starts after it ends")
+        );
+        assert!(
+            validate_test_param("rate", "1B/s..2B/s").unwrap_err().contains("cannot sample from")
+        );
+        assert_eq!(validate_test_param("share", "0.1%..0.4%"), Ok(()));
+        assert_eq!(validate_test_param("size", "1B..1MiB"), Ok(()));
+        assert_eq!(validate_test_param("count", "1..9"), Ok(()));
+        assert!(validate_test_param("count", "1..10").is_err());
+        assert_eq!(validate_test_param("word", "a|b"), Ok(()));
+        assert!(validate_test_param("word", "a|c").is_err());
     }
 
     #[test]
     fn hint_suggests_names_that_contain_the_input() {
         let words = ["disk_full", "disk_stall", "network_partition"];
-        assert_eq!(hint("partition", words), "; did you mean `network_partition`?");
-        assert_eq!(hint("disk", words), "; possible matches: disk_full, disk_stall");
-        assert_eq!(hint("earthquake", words), "");
+        assert_eq!(unknown_name_hint("partition", words), "; did you mean `network_partition`?");
+        assert_eq!(unknown_name_hint("disk", words), "; possible matches: disk_full, disk_stall");
+        assert_eq!(unknown_name_hint("earthquake", words), "");
     }
 
     #[test]
     fn every_choice_is_sampled() {
-        let drawn: BTreeSet<String> = (0..64).map(|n| draw(&mut rng(n), "a|b | 1..2")).collect();
+        let drawn: BTreeSet<String> =
+            (0..64).map(|n| sample_param_value(&mut seeded_rng(n), "a|b | 1..2")).collect();
         assert_eq!(drawn.into_iter().collect::<Vec<_>>(), ["1", "2", "a", "b"]);
     }
 
@@ -167,8 +183,8 @@ mod tests {
         fn sampled_value_is_within_the_range(key: u8, a in 0u64..1_000_000, b in 0u64..1_000_000) {
             let low = a.min(b);
             let high = a.max(b);
-            for (read, show) in RANGE_TYPES {
-                let text = draw(&mut rng(key), &format!("{}..{}", show(low), show(high)));
+            for (read, show) in RANGE_VALUE_CODECS {
+                let text = sample_param_value(&mut seeded_rng(key), &format!("{}..{}", show(low), show(high)));
                 let value = read(&text).expect("a single value");
                 prop_assert!(value >= low && value <= high, "{text}");
                 prop_assert_eq!(show(value), text);

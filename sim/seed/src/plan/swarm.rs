@@ -14,15 +14,15 @@
 //! Source: Groce and others, "Swarm Testing", ISSTA 2012.
 
 use host::Rng;
-use host::settings::nearest;
-use host::unit::{Ratio, Span, nanos, parse_span};
+use host::settings::suggest_spelling;
+use host::unit::{DurationRange, Ratio, nanos, parse_duration_range};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
-use crate::draw::Draws;
+use crate::draw::RandomStreams;
 
 /// The keyword for a duration sampled near a timeout.
-const AROUND: &str = "around";
+const AROUND_TIMEOUT_KEYWORD: &str = "around";
 
 /// The `[swarm]` settings, which apply to all faults of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,42 +35,42 @@ pub struct Swarm {
 
 impl Swarm {
     /// Returns whether this seed disables the fault `kind`.
-    pub fn is_off(&self, draws: &Draws, kind: &str) -> bool {
+    pub fn is_off(&self, draws: &RandomStreams, kind: &str) -> bool {
         draws.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
     }
 }
 
 /// The `lasts` key of a fault: alternative durations, one of which is chosen at random.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lasts(Vec<DurationSpec>);
+pub struct FaultDurationSpec(Vec<DurationSpec>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DurationSpec {
-    Range(Span),
+    Range(DurationRange),
     AroundTimeout,
 }
 
-impl Lasts {
+impl FaultDurationSpec {
     /// Parses `20ms..2s`, `around`, or several of these separated by `|`.
-    pub fn parse(text: &str, swarm: &Swarm) -> Result<Lasts, String> {
+    pub fn parse(text: &str, swarm: &Swarm) -> Result<FaultDurationSpec, String> {
         let parse_one = |text: &str| match text.trim() {
-            AROUND if swarm.around.is_empty() => {
+            AROUND_TIMEOUT_KEYWORD if swarm.around.is_empty() => {
                 Err("`around` needs a list of timeouts; name their keys in `[swarm] around = \
                      [KEY, ..]`"
                     .to_string())
             }
-            AROUND => Ok(DurationSpec::AroundTimeout),
-            text if nearest(text, [AROUND]).is_some() => {
-                Err(format!("`{text}` is not a duration; did you mean `{AROUND}`?"))
+            AROUND_TIMEOUT_KEYWORD => Ok(DurationSpec::AroundTimeout),
+            text if suggest_spelling(text, [AROUND_TIMEOUT_KEYWORD]).is_some() => {
+                Err(format!("`{text}` is not a duration; did you mean `{AROUND_TIMEOUT_KEYWORD}`?"))
             }
-            text => match parse_span(text)? {
-                span if span.max > DAY => {
+            text => match parse_duration_range(text)? {
+                span if span.max > MAX_FAULT_DURATION => {
                     Err(format!("`{text}` is longer than the maximum of one day"))
                 }
                 span => Ok(DurationSpec::Range(span)),
             },
         };
-        text.split('|').map(parse_one).collect::<Result<_, _>>().map(Lasts)
+        text.split('|').map(parse_one).collect::<Result<_, _>>().map(FaultDurationSpec)
     }
 
     /// Samples a duration, in nanoseconds.
@@ -79,17 +79,18 @@ impl Lasts {
             DurationSpec::Range(span) => rng.between(nanos(span.min), nanos(span.max)),
             DurationSpec::AroundTimeout => {
                 let timeout = swarm.around[rng.below(swarm.around.len() as u64) as usize];
-                let (low, high) = TIMEOUT_BANDS[rng.below(TIMEOUT_BANDS.len() as u64) as usize];
+                let (low, high) =
+                    TIMEOUT_PERCENT_BANDS[rng.below(TIMEOUT_PERCENT_BANDS.len() as u64) as usize];
                 rng.between(timeout / 100 * low, timeout / 100 * high)
             }
         }
     }
 }
 
-const DAY: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
+const MAX_FAULT_DURATION: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
 
 /// The ranges below, at and above a timeout, as percentages of it.
-const TIMEOUT_BANDS: [(u64, u64); 3] = [(40, 95), (95, 105), (105, 250)];
+const TIMEOUT_PERCENT_BANDS: [(u64, u64); 3] = [(40, 95), (95, 105), (105, 250)];
 
 #[cfg(test)]
 mod tests {
@@ -97,26 +98,37 @@ mod tests {
 
     use super::*;
 
-    fn swarm() -> Swarm {
+    fn test_swarm_settings() -> Swarm {
         Swarm { kinds_off: Ratio(300_000), around: vec![50_000_000, 150_000_000] }
     }
 
     #[test]
     fn invalid_durations_are_rejected() {
-        assert!(Lasts::parse("around", &Swarm::default()).unwrap_err().contains("[swarm]"));
-        assert!(Lasts::parse("around | 1ms..25h", &swarm()).unwrap_err().contains("day"));
-        assert!(Lasts::parse("around|3", &swarm()).is_err());
-        assert!(Lasts::parse("arond", &swarm()).unwrap_err().contains("did you mean `around`?"));
+        assert!(
+            FaultDurationSpec::parse("around", &Swarm::default()).unwrap_err().contains("[swarm]")
+        );
+        assert!(
+            FaultDurationSpec::parse("around | 1ms..25h", &test_swarm_settings())
+                .unwrap_err()
+                .contains("day")
+        );
+        assert!(FaultDurationSpec::parse("around|3", &test_swarm_settings()).is_err());
+        assert!(
+            FaultDurationSpec::parse("arond", &test_swarm_settings())
+                .unwrap_err()
+                .contains("did you mean `around`?")
+        );
     }
 
     #[test]
     fn around_samples_below_at_and_above_every_timeout() {
-        let lasts = Lasts::parse("around", &swarm()).unwrap();
+        let lasts = FaultDurationSpec::parse("around", &test_swarm_settings()).unwrap();
         let mut seen = [0; 6];
         for n in 0..600 {
-            let drawn = lasts.draw(&mut Draws::new(n).stream("t", 0, 0), &swarm());
-            for (i, timeout) in swarm().around.iter().enumerate() {
-                for (j, (low, high)) in TIMEOUT_BANDS.iter().enumerate() {
+            let drawn =
+                lasts.draw(&mut RandomStreams::new(n).stream("t", 0, 0), &test_swarm_settings());
+            for (i, timeout) in test_swarm_settings().around.iter().enumerate() {
+                for (j, (low, high)) in TIMEOUT_PERCENT_BANDS.iter().enumerate() {
                     let inside = drawn >= timeout * low / 100 && drawn <= timeout * high / 100;
                     seen[i * 3 + j] += u64::from(inside);
                 }
@@ -127,7 +139,7 @@ mod tests {
 
     #[test]
     fn fault_kinds_are_disabled_independently_at_the_configured_rate() {
-        let off = |kind, seed| swarm().is_off(&Draws::new(seed), kind);
+        let off = |kind, seed| test_swarm_settings().is_off(&RandomStreams::new(seed), kind);
         let count = |kind| (0..2000).filter(|seed| off(kind, *seed)).count();
         assert!((500..700).contains(&count("crash")), "{}", count("crash"));
         let both = (0..2000).filter(|seed| off("crash", *seed) && off("pause", *seed)).count();
@@ -137,14 +149,14 @@ mod tests {
     proptest! {
         #[test]
         fn sampled_duration_is_within_the_range(seed: u64, low in 0u64..1000, more in 0u64..1000) {
-            let lasts = Lasts::parse(&format!("{low}us..{}us", low + more), &swarm()).unwrap();
-            let drawn = lasts.draw(&mut Draws::new(seed).stream("t", 0, 0), &swarm());
+            let lasts = FaultDurationSpec::parse(&format!("{low}us..{}us", low + more), &test_swarm_settings()).unwrap();
+            let drawn = lasts.draw(&mut RandomStreams::new(seed).stream("t", 0, 0), &test_swarm_settings());
             prop_assert!(drawn >= low * 1000 && drawn <= (low + more) * 1000);
         }
 
         #[test]
         fn parsing_arbitrary_text_never_panics(text in ".{0,40}") {
-            let _ = Lasts::parse(&text, &swarm());
+            let _ = FaultDurationSpec::parse(&text, &test_swarm_settings());
         }
     }
 }

@@ -5,89 +5,91 @@
 use std::time::Duration;
 
 use host::settings::Setting;
-use host::unit::{Span, parse_span};
+use host::unit::{DurationRange, parse_duration_range};
 
-use super::{EACH, WhenSpec, is_node, params, parse_count_range};
-use crate::condition::Condition;
-use crate::doc::{Effective, Reader};
-use crate::registry::{Registry, unknown};
+use super::{EACH_OCCURRENCE, WhenSpec, is_node_name, params, parse_count_range};
+use crate::condition::MetricCondition;
+use crate::doc::{EffectiveSetting, SettingsReader};
+use crate::registry::{Registry, unknown_name_error};
 
 /// The delay from a condition becoming true to its fault. It gives the fault a separate wake-up of
 /// the engine, as in a replay.
-const CONDITION_DELAY: Duration = Duration::from_millis(1);
+const CONDITION_TO_FAULT_DELAY: Duration = Duration::from_millis(1);
 
 impl WhenSpec {
     /// Whether the fault fires at every occurrence of its event.
-    pub(super) fn is_each(&self) -> bool {
-        matches!(self, WhenSpec::Event { nth: (EACH, _), .. })
+    pub(super) fn fires_every_occurrence(&self) -> bool {
+        matches!(self, WhenSpec::Event { nth: (EACH_OCCURRENCE, _), .. })
     }
 
     pub(super) fn read(
-        reader: &mut Reader<'_>,
+        reader: &mut SettingsReader<'_>,
         registry: &Registry,
         section: &str,
         nodes: u64,
     ) -> Option<WhenSpec> {
         let path = format!("{section}.when");
         if reader.doc.has_table(&path) {
-            let event = reader.one(&path, "event");
-            let on = reader.one(&path, "on");
-            let nth = reader.one(&path, "nth").unwrap_or("1".into());
-            let after = reader.one(&path, "after").unwrap_or("0ns".into());
-            reader.expect(section, "when");
+            let event = reader.read_scalar(&path, "event");
+            let on = reader.read_scalar(&path, "on");
+            let nth = reader.read_scalar(&path, "nth").unwrap_or("1".into());
+            let after = reader.read_scalar(&path, "after").unwrap_or("0ns".into());
+            reader.declare_key(section, "when");
             for (name, default) in [("event", ""), ("on", ""), ("nth", "1"), ("after", "0ns")] {
                 let key = format!("{path}.{name}");
                 if reader.doc.get(&key).is_none() && !default.is_empty() {
                     let value = default.to_string();
                     let origin = "default".to_string();
-                    reader.effective.push(Effective { key, value, origin });
+                    reader.effective.push(EffectiveSetting { key, value, origin });
                 } else {
-                    reader.note(&key);
+                    reader.record_effective(&key);
                 }
             }
             let nth = match nth.as_str() {
-                "each" => Ok((EACH, EACH)),
+                "each" => Ok((EACH_OCCURRENCE, EACH_OCCURRENCE)),
                 _ => parse_count_range(&nth, 1, 1_000_000)
                     .map_err(|why| format!("{why} (`each` is also allowed)")),
             };
-            let nth = nth.map_err(|why| reader.problem(&format!("{path}.nth"), why));
-            let after = <Span as Setting>::parse(&after, "0ns..24h")
-                .map_err(|why| reader.problem(&format!("{path}.after"), why));
+            let nth = nth.map_err(|why| reader.add_problem(&format!("{path}.nth"), why));
+            let after = <DurationRange as Setting>::parse(&after, "0ns..24h")
+                .map_err(|why| reader.add_problem(&format!("{path}.after"), why));
             match &event {
-                None => reader
-                    .problem(&path, "missing key `event`: name the event that triggers the fault"),
+                None => reader.add_problem(
+                    &path,
+                    "missing key `event`: name the event that triggers the fault",
+                ),
                 Some(event) if !registry.event_words().contains(&event.as_str()) => {
-                    let hint = params::hint(event, registry.event_words());
-                    reader.problem(
+                    let hint = params::unknown_name_hint(event, registry.event_words());
+                    reader.add_problem(
                         &format!("{path}.event"),
                         format!("unknown event `{event}`{hint}"),
                     );
                 }
                 Some(_) => {}
             }
-            if let Some(host) = on.as_ref().filter(|h| !is_node(h, nodes)) {
+            if let Some(host) = on.as_ref().filter(|h| !is_node_name(h, nodes)) {
                 let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
-                reader.problem(&format!("{path}.on"), text);
+                reader.add_problem(&format!("{path}.on"), text);
             }
             return Some(WhenSpec::Event { word: event?, on, nth: nth.ok()?, after: after.ok()? });
         }
-        let text = reader.one(section, "when").unwrap_or("0ns".into());
-        reader.note(&path);
-        WhenSpec::parse(&text, registry).map_err(|why| reader.problem(&path, why)).ok()
+        let text = reader.read_scalar(section, "when").unwrap_or("0ns".into());
+        reader.record_effective(&path);
+        WhenSpec::parse(&text, registry).map_err(|why| reader.add_problem(&path, why)).ok()
     }
 
     /// Parses a time, a range or a condition. A condition is stored as an event trigger, with its
     /// text as the event name.
     fn parse(text: &str, registry: &Registry) -> Result<WhenSpec, String> {
-        let Some(condition) = Condition::parse(text) else {
-            return parse_span(text).map(WhenSpec::At);
+        let Some(condition) = MetricCondition::parse(text) else {
+            return parse_duration_range(text).map(WhenSpec::At);
         };
         let metrics = || registry.measures.iter().map(|(name, _)| *name);
         if !metrics().any(|name| name == condition.metric) {
-            return Err(unknown("metric", condition.metric, metrics()));
+            return Err(unknown_name_error("metric", condition.metric, metrics()));
         }
         condition.validate()?;
-        let after = Span { min: CONDITION_DELAY, max: CONDITION_DELAY };
+        let after = DurationRange { min: CONDITION_TO_FAULT_DELAY, max: CONDITION_TO_FAULT_DELAY };
         Ok(WhenSpec::Event { word: text.trim().to_string(), on: None, nth: (1, 1), after })
     }
 }

@@ -1,40 +1,40 @@
 //! Builds the initial world of a run. Not modelled: hosts that differ in anything but their clocks.
 
 use super::options::Options;
-use crate::draw::Draws;
-use crate::engine::Setup;
+use crate::draw::RandomStreams;
+use crate::engine::EngineConfig;
 use crate::history::Trace;
 use crate::plan::LatencyMode;
 use crate::scenario::Scenario;
-use crate::world::{Env, Faults, Observation, World};
+use crate::world::{Env, Faults, OptionalObserver, World};
 
 /// The initial wall-clock time: 2026-01-01T00:00:00Z.
 const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
 
-pub(super) fn build(
+pub(super) fn build_world(
     scenario: &Scenario,
     options: &Options,
-    draws: Draws,
-    setup: &Setup,
+    draws: RandomStreams,
+    setup: &EngineConfig,
     latency_mode: LatencyMode,
 ) -> World {
     let nodes = scenario.cluster.hosts as usize;
-    let clients = setup.workloads.len();
+    let clients = setup.client_workloads.len();
     let mut profile = scenario.profile.clone();
     if latency_mode == LatencyMode::Calm {
-        profile.hardware.calm();
+        profile.hardware.remove_jitter();
     }
     let tolerance = scenario.atlas.clone();
     let mut faults =
-        Faults::new(setup.plan.len(), nodes + clients, tolerance, options.plants.clone());
+        Faults::new(setup.fault_plan.len(), nodes + clients, tolerance, options.plants.clone());
     if options.trace == Trace::Full {
         faults.record_disk_events();
     }
     let mut env = Env::new(profile, draws, nodes, clients, faults);
-    env.digest.keep(options.window.clone());
-    if let Some(observer) = &setup.audience.observer {
+    env.digest.set_recorded_range(options.window.clone());
+    if let Some(observer) = &setup.observers.observer {
         let names: Vec<&str> = env.hosts.names().collect();
-        env.observation = Observation::new(observer.clone(), &names, nodes);
+        env.observer = OptionalObserver::new(observer.clone(), &names, nodes);
     }
     World::new(env, WALL_BASE_NS + if options.other_wall { 86_400_000_000_007 } else { 0 })
 }

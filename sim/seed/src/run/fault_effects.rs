@@ -5,33 +5,35 @@
 //! Each fault defines what counts as an effect. When two faults overlap, their joint effects are
 //! attributed to the later one. Whether each would have had an effect alone is not determined.
 
-use crate::condition::Condition;
-use crate::engine::Report;
+use crate::condition::MetricCondition;
+use crate::engine::EngineReport;
 use crate::history::{History, Trigger};
-use crate::outcome::{FaultTally, IneffectiveFault, Why};
-use crate::plan::{Fired, Plan, When};
-use crate::world::{Firing, World};
+use crate::outcome::{FaultTally, IneffectiveFault, NoEffectReason};
+use crate::plan::{FiredFault, Plan, When};
+use crate::world::{FaultFiring, World};
 
 /// Returns the counters for each kind of fault.
-pub(super) fn tally(plan: &Plan, report: &Report, world: &World) -> Vec<FaultTally> {
+pub(super) fn tally_faults(plan: &Plan, report: &EngineReport, world: &World) -> Vec<FaultTally> {
     let mut out: Vec<FaultTally> = Vec::new();
-    for (index, kind) in kinds(plan, world) {
+    for (index, kind) in planned_fault_kinds(plan, world) {
         let i = out.iter().position(|t| t.kind == *kind).unwrap_or_else(|| {
             out.push(FaultTally { kind: kind.to_string(), drawn: 0, fired: 0, effects: 0 });
             out.len() - 1
         });
         out[i].drawn += 1;
         out[i].fired +=
-            report.fired.iter().filter(|(l, f)| *l == index && !f.hosts.is_empty()).count() as u64;
-        out[i].effects += world.env.faults.effects(index);
+            report.fired_faults.iter().filter(|(l, f)| *l == index && !f.hosts.is_empty()).count()
+                as u64;
+        out[i].effects += world.env.faults.effect_count(index);
     }
     out
 }
 
 /// Appends a planned fault for each occurrence that triggered an `nth = "each"` fault. Only faults
 /// in `drawn` can repeat, and a plan never has both `drawn` and `exact` faults, so no index shifts.
-pub(super) fn with_repeats(mut plan: Plan, world: &World) -> Plan {
-    let expand = |s: &Firing| plan.drawn[s.parent_entry].at_occurrence(s.nth, s.after);
+pub(super) fn with_repeated_faults(mut plan: Plan, world: &World) -> Plan {
+    let expand =
+        |s: &FaultFiring| plan.drawn[s.parent_plan_entry].at_occurrence(s.occurrence, s.delay_ns);
     let repeats: Vec<_> = world.env.faults.firings().iter().map(expand).collect();
     plan.drawn.extend(repeats);
     plan
@@ -39,7 +41,10 @@ pub(super) fn with_repeats(mut plan: Plan, world: &World) -> Plan {
 
 /// Returns the index and kind of each planned fault, except for `nth = "each"` faults that were
 /// replaced by their repeats.
-fn kinds<'a>(plan: &'a Plan, world: &World) -> impl Iterator<Item = (usize, &'a String)> {
+fn planned_fault_kinds<'a>(
+    plan: &'a Plan,
+    world: &World,
+) -> impl Iterator<Item = (usize, &'a String)> {
     let kinds = plan.drawn.iter().map(|d| &d.kind).chain(plan.exact.iter().map(|f| &f.kind));
     kinds.enumerate().filter(|(index, _)| !world.env.faults.has_firings(*index))
 }
@@ -49,12 +54,13 @@ fn kinds<'a>(plan: &'a Plan, world: &World) -> impl Iterator<Item = (usize, &'a 
 pub(super) fn ineffective_faults(
     plan: &Plan,
     branched: bool,
-    (world, history, report): (&World, &History, &Report),
+    (world, history, report): (&World, &History, &EngineReport),
 ) -> Vec<IneffectiveFault> {
-    let ineffective = kinds(plan, world).filter(|(index, _)| world.env.faults.effects(*index) == 0);
+    let ineffective = planned_fault_kinds(plan, world)
+        .filter(|(index, _)| world.env.faults.effect_count(*index) == 0);
     let describe = |(index, kind): (usize, &String)| {
-        let fired = report.fired.iter().position(|(l, _)| *l == index);
-        let (hosts, (why, text)) = match fired.map(|at| &report.fired[at].1) {
+        let fired = report.fired_faults.iter().position(|(l, _)| *l == index);
+        let (hosts, (why, text)) = match fired.map(|at| &report.fired_faults[at].1) {
             Some(fired) => {
                 let on = plan.drawn.get(index).map(|drawn| drawn.on.show());
                 (fired.hosts.clone(), explain_no_effect(index, fired, on, world, report))
@@ -83,28 +89,28 @@ pub(super) fn ineffective_faults(
 /// Explains why a fault that fired had no effect.
 fn explain_no_effect(
     index: usize,
-    fired: &Fired,
+    fired: &FiredFault,
     on: Option<String>,
     world: &World,
-    report: &Report,
-) -> (Why, String) {
+    report: &EngineReport,
+) -> (NoEffectReason, String) {
     let hosts = fired.hosts.join(", ");
-    let spared: Vec<_> = world.env.faults.skipped_by(index).collect();
+    let spared: Vec<_> = world.env.faults.hosts_skipped_by(index).collect();
     if fired.hosts.is_empty() {
         let on = on.map_or("the plan".to_string(), |on| format!("`{on}`"));
-        (Why::Nobody, format!("{on} matched no host at that time"))
+        (NoEffectReason::Nobody, format!("{on} matched no host at that time"))
     } else if let Some((_, budget)) = spared.first() {
         let mut names: Vec<&str> =
             spared.iter().map(|(host, _)| world.env.hosts[*host].name()).collect();
         names.dedup();
         let names = names.join(", ");
         let budget = world.env.faults.tolerance().show(*budget);
-        (Why::Spared, format!("skipped {names}: over the [tolerates] limit ({budget})"))
+        (NoEffectReason::Spared, format!("skipped {names}: over the [tolerates] limit ({budget})"))
     } else if report.fired_on_down_hosts.contains(&index) {
         let were = if fired.hosts.len() == 1 { "was" } else { "were" };
-        (Why::Down, format!("{hosts} {were} down"))
+        (NoEffectReason::Down, format!("{hosts} {were} down"))
     } else {
-        (Why::Unmet, "no activity was affected".to_string())
+        (NoEffectReason::Unmet, "no activity was affected".to_string())
     }
 }
 
@@ -113,7 +119,7 @@ fn explain_no_effect(
 fn describe_missing_trigger(plan: &Plan, index: usize, remaining: u64) -> Option<String> {
     let exact = || plan.exact.get(index - plan.drawn.len()).and_then(|fired| fired.when.as_ref());
     match plan.drawn.get(index).map_or_else(exact, |drawn| Some(&drawn.when))? {
-        When::Event { word, .. } if Condition::parse(word).is_some() => {
+        When::Event { word, .. } if MetricCondition::parse(word).is_some() => {
             Some(format!("{word} was never true"))
         }
         When::Event { word, nth, .. } if remaining == *nth => {
@@ -131,15 +137,16 @@ fn explain_not_fired(
     missing_trigger: Option<String>,
     branched: bool,
     world: &World,
-) -> (Why, String) {
+) -> (NoEffectReason, String) {
     match missing_trigger {
-        _ if branched => {
-            (Why::Branched, "it was scheduled on the other side of the branch point".to_string())
+        _ if branched => (
+            NoEffectReason::Branched,
+            "it was scheduled on the other side of the branch point".to_string(),
+        ),
+        Some(text) => (NoEffectReason::NoEvent, text),
+        None if world.progress.phase_times().healed.is_some() => {
+            (NoEffectReason::Late, "the load phase ended before it was due".to_string())
         }
-        Some(text) => (Why::NoEvent, text),
-        None if world.progress.instants().healed.is_some() => {
-            (Why::Late, "the load phase ended before it was due".to_string())
-        }
-        None => (Why::Late, "the run ended before it was due".to_string()),
+        None => (NoEffectReason::Late, "the run ended before it was due".to_string()),
     }
 }

@@ -8,7 +8,7 @@
 use tokio_real::runtime::{Builder, Runtime};
 
 #[cfg_attr(not(tokio_unstable), expect(unused_variables))]
-pub(super) fn build(seed: u64) -> Runtime {
+pub(super) fn build_seeded_runtime(seed: u64) -> Runtime {
     let mut builder = Builder::new_current_thread();
     #[cfg(tokio_unstable)]
     builder.rng_seed(tokio_real::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));

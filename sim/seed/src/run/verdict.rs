@@ -3,40 +3,45 @@
 //! `unknown`, and [`Outcome::undecided`] has the reasons.
 
 use super::fault_effects;
-use super::metrics::{poll_overhead_ppm, show};
+use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
-use crate::check::{Instants, Measure, Property, Unit, View};
-use crate::engine::Report;
-use crate::evidence::{Evidence, MistakeKind};
+use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
+use crate::engine::EngineReport;
+use crate::evidence::{CheckEvidence, TestMistakeKind};
 use crate::history::History;
-use crate::outcome::{Class, Examined, Outcome, SymptomResult, Verdict};
+use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
 use crate::plan::{Plan, Selector};
-use crate::registry::unknown;
+use crate::registry::unknown_name_error;
 use crate::scenario::{Scenario, Symptom};
 use crate::world::World;
 
 /// Collects the checks' conclusions and evidence, and builds the outcome.
-pub(super) fn judge(
+pub(super) fn build_outcome(
     scenario: &Scenario,
     options: &Options,
     plan: Plan,
-    (mut world, mut history, report): (World, History, Report),
+    (mut world, mut history, report): (World, History, EngineReport),
     canary: (u64, u64),
-) -> Result<Examined, String> {
+) -> Result<OutcomeWithEvidence, String> {
     let virtual_ns = world.now();
     let branched = options.branch.is_some() && options.plan.is_none();
-    let Instants { load_began, load_ended, .. } = world.progress.instants();
+    let PhaseTimes { load_began, load_ended, .. } = world.progress.phase_times();
     let load_ns =
         load_began.map_or(0, |began| load_ended.unwrap_or(virtual_ns).saturating_sub(began));
     let mut undecided = history.conclude(&world);
-    let evidence = evidence(scenario, &plan, (&world, &mut history, &report));
+    let evidence = collect_evidence(scenario, &plan, (&world, &mut history, &report));
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.
     let metrics = collect_metrics(&world, &history);
     let shown = evaluate_symptoms(scenario, &plan, &history, &metrics)?;
     // With several failures the lowest exit code wins, and safety has the lowest.
-    let class = if history.first_unexpected.is_some() { Some(Class::Safety) } else { report.class };
+    let class = if history.first_unexpected_index.is_some() {
+        Some(FailureClass::Safety)
+    } else {
+        report.failure_class
+    };
     let min_acks = plan.min_acks(scenario.min_acks);
-    let inconclusive = inconclusive(&evidence, (history.acks, min_acks), &mut undecided);
+    let inconclusive =
+        inconclusive_verdict(&evidence, (history.acked_op_count, min_acks), &mut undecided);
     let verdict = match (class, inconclusive) {
         (Some(_), _) => Verdict::Fail,
         (None, Some(verdict)) => verdict,
@@ -48,7 +53,7 @@ pub(super) fn judge(
     let moments = recorded
         .map(|(at, host, word)| (at, world.env.hosts[host].name().to_string(), word))
         .collect();
-    let sometimes = history.watches.iter().filter(|w| w.claim == Property::Sometimes);
+    let sometimes = history.active_checks.iter().filter(|w| w.claim == PropertyKind::Sometimes);
     let sometimes = sometimes.map(|w| (w.word.clone(), w.check.count())).collect();
     let polls = world.env.stats.totals().polls;
     let outcome = Outcome {
@@ -62,49 +67,49 @@ pub(super) fn judge(
         canary,
         virtual_ns,
         load_ns,
-        events: world.env.digest.entries(),
+        events: world.env.digest.entry_count(),
         polls,
         poll_tax_ppm: poll_overhead_ppm(polls, virtual_ns),
         measures: metrics,
         sometimes,
-        faults: fault_effects::tally(&plan, &report, &world),
+        faults: fault_effects::tally_faults(&plan, &report, &world),
         idle: fault_effects::ineffective_faults(&plan, branched, (&world, &history, &report)),
-        watched: history.claims(),
+        watched: history.failable_check_count(),
         excused: history.excused(),
         shown,
         drawn: plan.drawn,
-        fired: report.fired.into_iter().map(|(_, fired)| fired).collect(),
-        violations: history.violations(),
+        fired: report.fired_faults.into_iter().map(|(_, fired)| fired).collect(),
+        violations: history.take_violations(),
         asked: history.invoked_ops,
         undecided,
-        charged: world.env.stats.priced_work(),
+        charged: world.env.stats.cpu_work_kinds(),
         trace: history.trace,
         moments,
-        reached_at: history.reached_at,
+        reached_at: history.target_reached_at,
         entries: world.env.digest.take_entries(),
         sight: report.snapshot,
     };
-    Ok(Examined { outcome, evidence })
+    Ok(OutcomeWithEvidence { outcome, evidence })
 }
 
 /// Returns `Vacuous` or `Unknown` if the run cannot pass. Inserts the reasons at the front of
 /// `undecided`.
-fn inconclusive(
-    evidence: &Evidence,
+fn inconclusive_verdict(
+    evidence: &CheckEvidence,
     (acks, min_acks): (u64, u64),
     undecided: &mut Vec<String>,
 ) -> Option<Verdict> {
-    let mistake = evidence.mistake.as_ref();
+    let mistake = evidence.test_mistake.as_ref();
     // A mistake in the setup is reported only once a run without faults has confirmed it.
-    let confirmed = mistake.filter(|mistake| mistake.kind != MistakeKind::Setup);
+    let confirmed = mistake.filter(|mistake| mistake.kind != TestMistakeKind::Setup);
     let mut reasons: Vec<String> = confirmed.iter().map(|mistake| mistake.text.clone()).collect();
-    reasons.extend(evidence.gaps.iter().cloned());
+    reasons.extend(evidence.vacuity_reasons.iter().cloned());
     if acks < min_acks && mistake.is_none() {
-        let acknowledged = host::human::counted(acks, "operations");
+        let acknowledged = host::human::format_count(acks, "operations");
         reasons.push(format!("{acknowledged} acknowledged, but `min_acks` requires {min_acks}"));
     }
     let verdict = match mistake.map(|mistake| mistake.kind) {
-        Some(MistakeKind::ClientOutput) => Some(Verdict::Unknown),
+        Some(TestMistakeKind::ClientOutput) => Some(Verdict::Unknown),
         None if reasons.is_empty() => (!undecided.is_empty()).then_some(Verdict::Unknown),
         _ => Some(Verdict::Vacuous),
     };
@@ -113,13 +118,13 @@ fn inconclusive(
 }
 
 /// Collects the evidence from the checks, the workloads and the plan.
-fn evidence(
+fn collect_evidence(
     scenario: &Scenario,
     plan: &Plan,
-    (world, history, report): (&World, &mut History, &Report),
-) -> Evidence {
-    let mut evidence = history.evidence(world);
-    evidence.gaps.extend(report.untested.iter().cloned());
+    (world, history, report): (&World, &mut History, &EngineReport),
+) -> CheckEvidence {
+    let mut evidence = history.collect_evidence(world);
+    evidence.vacuity_reasons.extend(report.untested_reasons.iter().cloned());
     let wants_leader = |on: &Selector| match on {
         Selector::Named(names) => names.iter().any(|name| name == "leader"),
         other => *other == Selector::Leader,
@@ -128,27 +133,29 @@ fn evidence(
         && !history.had_leader
     {
         let node = &scenario.cluster.node.0;
-        evidence.gaps.push(format!(
+        evidence.vacuity_reasons.push(format!(
             "the fault `{}` targets the leader, but no `{node}` node ever reported that role; \
              name a host (`on = \"n1\"`) or use `on = \"one\"`",
             fault.kind
         ));
     }
-    let watched = history.claims();
-    if watched > 0 && evidence.not_exercised.len() as u64 == watched {
-        let checks = evidence.not_exercised.join(", ");
-        evidence.gaps.push(format!("none of the checks saw a relevant event: {checks}"));
+    let watched = history.failable_check_count();
+    if watched > 0 && evidence.unexercised_checks.len() as u64 == watched {
+        let checks = evidence.unexercised_checks.join(", ");
+        evidence.vacuity_reasons.push(format!("none of the checks saw a relevant event: {checks}"));
     }
     // A run that was stopped early or whose workload was shrunk is not expected to cover
     // everything. Neither is a scenario with `min_acks = 0`.
-    let expects_coverage = plan.is_whole() && scenario.min_acks > 0;
-    if !expects_coverage || !report.completed {
-        evidence.gaps.clear();
+    let expects_coverage = plan.runs_full_workload() && scenario.min_acks > 0;
+    if !expects_coverage || !report.completed_all_phases {
+        evidence.vacuity_reasons.clear();
     }
-    evidence.mistake = evidence.mistake.filter(|mistake| match mistake.kind {
-        MistakeKind::ClientOutput => true,
-        MistakeKind::Setup => expects_coverage && (report.completed || report.class.is_some()),
-        MistakeKind::NoReadBack => report.completed,
+    evidence.test_mistake = evidence.test_mistake.filter(|mistake| match mistake.kind {
+        TestMistakeKind::ClientOutput => true,
+        TestMistakeKind::Setup => {
+            expects_coverage && (report.completed_all_phases || report.failure_class.is_some())
+        }
+        TestMistakeKind::NoReadBack => report.completed_all_phases,
     });
     evidence
 }
@@ -157,19 +164,19 @@ fn evidence(
 fn collect_metrics(world: &World, history: &History) -> Vec<Measure> {
     let mut metrics = history.metrics.clone();
     if metrics.is_empty() {
-        let view = View { world, roles: &history.roles };
-        metrics = history.watches.iter().flat_map(|w| w.check.measures(&view)).collect();
+        let view = CheckView { world, host_roles: &history.host_roles };
+        metrics = history.active_checks.iter().flat_map(|w| w.check.measures(&view)).collect();
     }
-    for excused in history.watches.iter().filter_map(|w| w.check.excused()) {
-        metrics.push(Measure { name: excused.name, value: excused.count, unit: Unit::Count });
+    for excused in history.active_checks.iter().filter_map(|w| w.check.excused()) {
+        metrics.push(Measure { name: excused.name, value: excused.count, unit: MetricUnit::Count });
     }
     let totals = world.env.stats.totals();
     for (name, value, unit) in [
-        ("frames", totals.packets, Unit::Count),
-        ("frame_bytes", totals.packet_bytes, Unit::Bytes),
-        ("device_syncs", totals.fsyncs, Unit::Count),
-        ("nodes_excused", totals.nodes_excused, Unit::Count),
-        ("nodes_refused", totals.nodes_refused, Unit::Count),
+        ("frames", totals.packets_delivered, MetricUnit::Count),
+        ("frame_bytes", totals.packet_bytes, MetricUnit::Bytes),
+        ("device_syncs", totals.fsyncs, MetricUnit::Count),
+        ("nodes_excused", totals.excused_failures, MetricUnit::Count),
+        ("nodes_refused", totals.refusals_to_serve, MetricUnit::Count),
     ] {
         metrics.push(Measure { name, value, unit });
     }
@@ -193,15 +200,21 @@ fn evaluate_symptoms(
                 match metrics.iter().find(|m| m.name == name) {
                     Some(m) => {
                         let holds = Symptom::holds(*compare, value, m);
-                        (show(m), holds.map_err(|why| format!("shows.symptoms: `{text}`: {why}"))?)
+                        (
+                            format_metric(m),
+                            holds.map_err(|why| format!("shows.symptoms: `{text}`: {why}"))?,
+                        )
                     }
                     // Some metrics need an acknowledged write. Without one, either the run is
                     // vacuous anyway or the plan skipped the write.
-                    None if history.acks < scenario.min_acks || !plan.is_whole() => {
+                    None if history.acked_op_count < scenario.min_acks
+                        || !plan.runs_full_workload() =>
+                    {
                         ("not measured".to_string(), false)
                     }
                     None => {
-                        let unknown = unknown("metric", name, metrics.iter().map(|m| m.name));
+                        let unknown =
+                            unknown_name_error("metric", name, metrics.iter().map(|m| m.name));
                         return Err(format!("shows.symptoms: `{text}`: {unknown}"));
                     }
                 }

@@ -1,6 +1,6 @@
 //! Reads the `[check]` table, which lists the checks that can fail a run. A scenario that sets
 //! neither `always` nor `eventually` could never fail, so it gets its node's default checks, which
-//! `show` lists as defaults. An explicit empty list, `always = []`, turns these off.
+//! `show_duration` lists as defaults. An explicit empty list, `always = []`, turns these off.
 //!
 //! Workloads have no default checks. If the node has none either, the run's report notes that no
 //! check was enabled.
@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use host::unit::{parse_duration, show};
+use host::unit::{parse_duration, show_duration};
 
 use super::settings;
 use crate::check::CheckSettings;
-use crate::doc::{Effective, Reader};
-use crate::registry::{Property, Registry, unknown};
+use crate::doc::{EffectiveSetting, SettingsReader};
+use crate::registry::{PropertyKind, Registry, unknown_name_error};
 
 /// A check as it is listed in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,44 +27,66 @@ pub struct CheckUse {
 }
 
 /// Reads the scenario's checks, or its node's default checks.
-pub(super) fn read(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
-    let settings =
-        settings::read(r, node, registry.node(node).and_then(|node| node.duration_jitter));
-    let mut checks = read_lists(r, registry, node);
+pub(super) fn read_checks(
+    r: &mut SettingsReader<'_>,
+    registry: &Registry,
+    node: &str,
+) -> Vec<CheckUse> {
+    let settings = settings::read_optional_keys(
+        r,
+        node,
+        registry.node(node).and_then(|node| node.duration_jitter),
+    );
+    let mut checks = read_check_lists(r, registry, node);
     if settings.consistency.is_some() {
-        use_consistency(r, registry, &mut checks);
+        add_consistency_check(r, registry, &mut checks);
     }
-    validate(r, registry, &checks, &settings);
+    validate_check_settings(r, registry, &checks, &settings);
     checks
 }
 
 /// Raises the default `settle` to the deadline of `leader_within`, so that the run does not end
 /// before that deadline. An explicit `settle` is not changed.
-pub(super) fn extend_settle(r: &mut Reader<'_>, checks: &[CheckUse], settle: &mut Duration) {
+pub(super) fn extend_default_settle(
+    r: &mut SettingsReader<'_>,
+    checks: &[CheckUse],
+    settle: &mut Duration,
+) {
     let deadlines = checks.iter().filter(|check| check.word == "leader_within");
     let longest = deadlines.filter_map(|check| parse_duration(check.argument.as_ref()?).ok()).max();
     let Some(deadline) = longest.filter(|deadline| deadline > settle) else { return };
     if let Some(value) = r.effective.iter_mut().find(|e| e.key == "settle" && e.origin == "default")
     {
         *settle = deadline;
-        value.value = show(deadline);
+        value.value = show_duration(deadline);
         value.origin = "deadline of leader_within".to_string();
     }
 }
 
 /// Adds the check `consistent`, which verifies `check.consistency`, and removes `linearizable`.
-fn use_consistency(r: &mut Reader<'_>, registry: &Registry, checks: &mut Vec<CheckUse>) {
-    const NAME: &str = "consistent";
-    if registry.check(NAME).is_none() {
-        return r.problem("check.consistency", format!("this program has no check `{NAME}`"));
+fn add_consistency_check(
+    r: &mut SettingsReader<'_>,
+    registry: &Registry,
+    checks: &mut Vec<CheckUse>,
+) {
+    const CONSISTENCY_CHECK: &str = "consistent";
+    if registry.check(CONSISTENCY_CHECK).is_none() {
+        return r.add_problem(
+            "check.consistency",
+            format!("this program has no check `{CONSISTENCY_CHECK}`"),
+        );
     }
-    checks.retain(|check| check.word != "linearizable" && check.word != NAME);
-    checks.push(CheckUse { text: NAME.to_string(), word: NAME.to_string(), argument: None });
+    checks.retain(|check| check.word != "linearizable" && check.word != CONSISTENCY_CHECK);
+    checks.push(CheckUse {
+        text: CONSISTENCY_CHECK.to_string(),
+        word: CONSISTENCY_CHECK.to_string(),
+        argument: None,
+    });
 }
 
 /// Reports the first error from configuring the checks with `settings`.
-fn validate(
-    r: &mut Reader<'_>,
+fn validate_check_settings(
+    r: &mut SettingsReader<'_>,
     registry: &Registry,
     checks: &[CheckUse],
     settings: &CheckSettings,
@@ -74,21 +96,21 @@ fn validate(
         check.configure(settings).err()
     };
     if let Some(why) = checks.iter().find_map(configuration_error) {
-        r.problem("check", why);
+        r.add_problem("check", why);
     }
 }
 
 /// Returns the checks in the lists of `[check]`, or the node's default checks.
-fn read_lists(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
+fn read_check_lists(r: &mut SettingsReader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
     let mut out: Vec<CheckUse> = Vec::new();
     let mut defaults = default_checks(r, registry, node);
-    for property in [Property::Always, Property::Eventually, Property::Sometimes] {
+    for property in [PropertyKind::Always, PropertyKind::Eventually, PropertyKind::Sometimes] {
         let key = format!("check.{}", property.word());
-        let mut texts = r.many("check", property.word());
+        let mut texts = r.read_list("check", property.word());
         let node_defaults = defaults.remove(property.word()).unwrap_or_default();
         if !node_defaults.is_empty() {
             let origin = format!("default of {node}");
-            r.effective.push(Effective {
+            r.effective.push(EffectiveSetting {
                 key: key.clone(),
                 value: node_defaults.join(", "),
                 origin,
@@ -96,25 +118,25 @@ fn read_lists(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckU
         }
         texts.extend(node_defaults.into_iter().map(str::to_string));
         for text in texts {
-            let (word, argument) = split(&text);
+            let (word, argument) = split_name_and_argument(&text);
             match registry.check(&word) {
                 Some(definition) if definition.claim != property => {
                     let correct_list = definition.claim.word();
-                    r.problem(
+                    r.add_problem(
                         &key,
                         format!("`{word}` is in the wrong list; move it to `check.{correct_list}`"),
                     );
                 }
                 Some(definition) => match (definition.make)(argument.as_deref()) {
                     Ok(_) if out.iter().any(|c| c.word == word) => {
-                        r.problem(&key, format!("`{word}` is listed twice"));
+                        r.add_problem(&key, format!("`{word}` is listed twice"));
                     }
                     Ok(_) => out.push(CheckUse { text, word, argument }),
-                    Err(why) => r.problem(&key, why),
+                    Err(why) => r.add_problem(&key, why),
                 },
                 None => {
                     let names = registry.checks.iter().map(|c| c.word);
-                    r.problem(&key, unknown("check", &word, names));
+                    r.add_problem(&key, unknown_name_error("check", &word, names));
                 }
             }
         }
@@ -123,7 +145,7 @@ fn read_lists(r: &mut Reader<'_>, registry: &Registry, node: &str) -> Vec<CheckU
 }
 
 /// Splits a check as written into its name and its argument in parentheses.
-fn split(text: &str) -> (String, Option<String>) {
+fn split_name_and_argument(text: &str) -> (String, Option<String>) {
     match text.strip_suffix(')').and_then(|t| t.split_once('(')) {
         Some((word, argument)) => (word.to_string(), Some(argument.to_string())),
         None => (text.to_string(), None),
@@ -133,18 +155,19 @@ fn split(text: &str) -> (String, Option<String>) {
 /// Returns the node's default checks, by list name. The result is empty if the scenario sets
 /// `always` or `eventually`, even to an empty list.
 fn default_checks(
-    r: &Reader<'_>,
+    r: &SettingsReader<'_>,
     registry: &Registry,
     node: &str,
 ) -> BTreeMap<&'static str, Vec<&'static str>> {
     let mut out: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    let lists = [Property::Always, Property::Eventually].map(Property::word);
+    let lists = [PropertyKind::Always, PropertyKind::Eventually].map(PropertyKind::word);
     if lists.iter().any(|property| r.doc.get(&format!("check.{property}")).is_some()) {
         return out;
     }
     for text in registry.node(node).into_iter().flat_map(|node| node.promises) {
-        let property =
-            registry.check(&split(text).0).map_or(Property::Always, |definition| definition.claim);
+        let property = registry
+            .check(&split_name_and_argument(text).0)
+            .map_or(PropertyKind::Always, |definition| definition.claim);
         out.entry(property.word()).or_default().push(text);
     }
     out

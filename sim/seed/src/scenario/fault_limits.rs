@@ -7,16 +7,16 @@
 use std::borrow::Cow;
 
 use host::settings::Text;
-use host::unit::{Ratio, parse_span};
+use host::unit::{Ratio, parse_duration_range};
 
-use crate::doc::{Doc, Reader};
+use crate::doc::{SettingsReader, TomlDoc};
 use crate::model::tolerance::Tolerance;
 use crate::plan::Swarm;
-use crate::registry::near;
+use crate::registry::did_you_mean;
 
 host::settings! {
     /// The keys of `[swarm]` other than `around`.
-    pub struct SwarmHead {
+    pub struct SwarmTable {
         /// The probability that a seed disables a kind of fault. Each kind is decided
         /// independently.
         kinds_off: Ratio = "0%";
@@ -24,7 +24,7 @@ host::settings! {
 
     /// Limits on how many hosts may be corrupted permanently, so that a check never reports an
     /// unavoidable data loss.
-    pub struct ToleranceHead {
+    pub struct ToleratesTable {
         /// How many hosts may have durable data corrupted in a way that checksums detect: a number,
         /// or `minority`.
         damages: Text = "minority";
@@ -34,24 +34,24 @@ host::settings! {
 }
 
 /// The former name of `[tolerates]`, which is still accepted.
-const LEGACY_TABLE: &str = "atlas";
+const LEGACY_TOLERATES_TABLE: &str = "atlas";
 
 /// Translates a key under the legacy table `atlas` to its name under `tolerates`. Other keys are
 /// returned unchanged.
 pub fn canonical_key(key: &str) -> String {
-    let rest = key.strip_prefix(LEGACY_TABLE).filter(|rest| rest.starts_with('.'));
+    let rest = key.strip_prefix(LEGACY_TOLERATES_TABLE).filter(|rest| rest.starts_with('.'));
     rest.map_or_else(|| key.to_string(), |rest| format!("tolerates{rest}"))
 }
 
 /// Returns the document with legacy keys renamed to their current names.
-pub(super) fn with_canonical_keys(doc: &Doc) -> Cow<'_, Doc> {
-    if !doc.has_table(LEGACY_TABLE) {
+pub(super) fn with_canonical_keys(doc: &TomlDoc) -> Cow<'_, TomlDoc> {
+    if !doc.has_table(LEGACY_TOLERATES_TABLE) {
         return Cow::Borrowed(doc);
     }
     let mut new = doc.clone();
-    new.forget(LEGACY_TABLE);
+    new.remove(LEGACY_TOLERATES_TABLE);
     for key in doc.keys().filter(|key| canonical_key(key) != **key) {
-        new.derive(
+        new.set_if_absent(
             &canonical_key(key),
             doc.get(key).expect("the key comes from this document").clone(),
         );
@@ -59,8 +59,8 @@ pub(super) fn with_canonical_keys(doc: &Doc) -> Cow<'_, Doc> {
     Cow::Owned(new)
 }
 
-impl ToleranceHead {
-    pub(super) fn tolerance(&self, nodes: u64) -> Result<Tolerance, String> {
+impl ToleratesTable {
+    pub(super) fn to_tolerance(&self, nodes: u64) -> Result<Tolerance, String> {
         let nodes = nodes as usize;
         let damages = match self.damages.0.as_str() {
             "minority" => Tolerance::minority(nodes),
@@ -83,20 +83,20 @@ impl ToleranceHead {
 
 /// Reads `[swarm]`. Each key in `around` names a setting whose value is a timeout. A range
 /// contributes both of its bounds.
-pub(super) fn read_swarm(r: &mut Reader<'_>) -> Swarm {
-    let head: SwarmHead = r.settings("swarm", "");
+pub(super) fn read_swarm_table(r: &mut SettingsReader<'_>) -> Swarm {
+    let head: SwarmTable = r.settings("swarm", "");
     let mut around = Vec::new();
-    for key in r.many("swarm", "around") {
+    for key in r.read_list("swarm", "around") {
         let Some(value) = r.effective.iter().find(|e| e.key == key).map(|e| e.value.clone()) else {
-            let hint = near(&key, r.effective.iter().map(|e| e.key.as_str()));
+            let hint = did_you_mean(&key, r.effective.iter().map(|e| e.key.as_str()));
             let text =
                 format!("`{key}` is not a top-level, profile, cluster or workload key{hint}");
-            r.problem("swarm.around", text);
+            r.add_problem("swarm.around", text);
             continue;
         };
-        match parse_span(&value) {
+        match parse_duration_range(&value) {
             Ok(span) => around.extend([host::unit::nanos(span.min), host::unit::nanos(span.max)]),
-            Err(why) => r.problem("swarm.around", format!("`{key}`: {why}")),
+            Err(why) => r.add_problem("swarm.around", format!("`{key}`: {why}")),
         }
     }
     around.retain(|timeout| *timeout > 0);

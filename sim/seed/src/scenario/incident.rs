@@ -4,7 +4,7 @@
 
 use host::settings::Text;
 
-use crate::doc::Reader;
+use crate::doc::SettingsReader;
 
 host::settings! {
     /// A summary of a public incident report.
@@ -28,7 +28,7 @@ host::settings! {
 
 impl Incident {
     /// Reads the `[incident]` table, if the scenario has one.
-    pub fn read(r: &mut Reader<'_>) -> Option<Incident> {
+    pub fn read(r: &mut SettingsReader<'_>) -> Option<Incident> {
         if !r.doc.has_table("incident") {
             return None;
         }
@@ -43,7 +43,7 @@ impl Incident {
             ("differs", differs),
         ];
         for (key, _) in needed.iter().filter(|(_, text)| text.0.trim().is_empty()) {
-            r.problem("incident", format!("an incident needs `{key}`"));
+            r.add_problem("incident", format!("an incident needs `{key}`"));
         }
         Some(incident)
     }

@@ -4,20 +4,23 @@
 //!
 //! The parameters of nodes, workloads, faults and profiles are documented with their definitions.
 
-use host::settings::{Field, Settings};
+use host::settings::{SettingField, Settings};
 
-use super::fault_limits::{SwarmHead, ToleranceHead};
-use super::{Budget, CheckHead, Cluster, Head, Incident, Limits, ShowsHead, settings};
+use super::fault_limits::{SwarmTable, ToleratesTable};
+use super::{CheckTable, CiBudget, Cluster, Incident, Limits, ShowsTable, TopLevelKeys, settings};
 use crate::plan::FaultHead;
 
 /// A table's name and its keys.
-pub type Table = (&'static str, Vec<Field>);
+pub type Table = (&'static str, Vec<SettingField>);
 
-fn keys(declared: Vec<Field>, extra: &[(&'static str, &'static str, &'static str)]) -> Vec<Field> {
+fn with_extra_keys(
+    declared: Vec<SettingField>,
+    extra: &[(&'static str, &'static str, &'static str)],
+) -> Vec<SettingField> {
     let to_field = |(name, kind, about): &(&'static str, &'static str, &'static str)| {
         let default = "";
         let allowed = "";
-        Field { name, about, kind, default, allowed }
+        SettingField { name, about, kind, default, allowed }
     };
     declared.into_iter().chain(extra.iter().map(to_field)).collect()
 }
@@ -25,26 +28,38 @@ fn keys(declared: Vec<Field>, extra: &[(&'static str, &'static str, &'static str
 /// Returns all tables of a scenario. The one with an empty name holds the top-level keys.
 pub fn tables() -> Vec<Table> {
     vec![
-        ("", keys([Head::fields(), settings::head_fields()].concat(), HEAD)),
-        ("cluster", keys(Cluster::fields(), CLUSTER)),
-        ("workload", keys(Vec::new(), WORKLOAD)),
-        ("swarm", keys(SwarmHead::fields(), SWARM)),
-        ("tolerates", ToleranceHead::fields()),
-        ("fault", keys(FaultHead::fields(), FAULT)),
-        ("when", keys(Vec::new(), WHEN)),
-        ("check", keys([CheckHead::fields(), settings::check_fields()].concat(), CHECK)),
-        ("shows", keys(ShowsHead::fields(), SHOWS)),
+        (
+            "",
+            with_extra_keys(
+                [TopLevelKeys::fields(), settings::optional_top_level_fields()].concat(),
+                TOP_LEVEL_KEY_DOCS,
+            ),
+        ),
+        ("cluster", with_extra_keys(Cluster::fields(), CLUSTER_KEY_DOCS)),
+        ("workload", with_extra_keys(Vec::new(), WORKLOAD_KEY_DOCS)),
+        ("swarm", with_extra_keys(SwarmTable::fields(), SWARM_KEY_DOCS)),
+        ("tolerates", ToleratesTable::fields()),
+        ("fault", with_extra_keys(FaultHead::fields(), FAULT_KEY_DOCS)),
+        ("when", with_extra_keys(Vec::new(), WHEN_KEY_DOCS)),
+        (
+            "check",
+            with_extra_keys(
+                [CheckTable::fields(), settings::optional_check_fields()].concat(),
+                CHECK_KEY_DOCS,
+            ),
+        ),
+        ("shows", with_extra_keys(ShowsTable::fields(), SHOWS_KEY_DOCS)),
         ("incident", Incident::fields()),
-        ("measure", keys(Vec::new(), MEASURE)),
-        ("ci", Budget::fields()),
+        ("measure", with_extra_keys(Vec::new(), MEASURE_KEY_DOCS)),
+        ("ci", CiBudget::fields()),
         ("limits", Limits::fields()),
-        ("claim", keys(Vec::new(), CLAIM)),
+        ("claim", with_extra_keys(Vec::new(), CLAIM_KEY_DOCS)),
     ]
 }
 
-type Keys = &'static [(&'static str, &'static str, &'static str)];
+type KeyDocs = &'static [(&'static str, &'static str, &'static str)];
 
-const HEAD: Keys = &[
+const TOP_LEVEL_KEY_DOCS: KeyDocs = &[
     (
         "varies",
         "list of keys",
@@ -68,7 +83,7 @@ const HEAD: Keys = &[
          scale=1`. Its keys override those of the other tables.",
     ),
 ];
-const CLUSTER: Keys = &[
+const CLUSTER_KEY_DOCS: KeyDocs = &[
     ("config", "table", "The node's settings. `explain NODE` lists them."),
     (
         "draw",
@@ -82,7 +97,7 @@ const CLUSTER: Keys = &[
         "A command to run on each host. Shorthand for using the node `program`.",
     ),
 ];
-const WORKLOAD: Keys = &[
+const WORKLOAD_KEY_DOCS: KeyDocs = &[
     ("kind", "workload", "The name of the client workload. `explain KIND` lists its other keys."),
     (
         "before",
@@ -91,13 +106,13 @@ const WORKLOAD: Keys = &[
          metrics start. Use it to start a run with a long log or a backlog.",
     ),
 ];
-const SWARM: Keys = &[(
+const SWARM_KEY_DOCS: KeyDocs = &[(
     "around",
     "list of keys",
     "The keys of settings that are timeouts. A fault with `lasts = \"around\"` lasts a random \
      time just below, at or above one of them.",
 )];
-const FAULT: Keys = &[(
+const FAULT_KEY_DOCS: KeyDocs = &[(
     "when",
     "duration range",
     "When the fault fires. Either a time or range after the load phase starts; or an event, \
@@ -106,7 +121,7 @@ const FAULT: Keys = &[(
      fault fires at every occurrence of the event, even while it is still active, up to `times` \
      if that is set.",
 )];
-const WHEN: Keys = &[
+const WHEN_KEY_DOCS: KeyDocs = &[
     ("event", "name", "The event that triggers the fault. `list` shows all events."),
     ("on", "host", "Counts only events on this host. By default, events on any host count."),
     (
@@ -121,7 +136,7 @@ const WHEN: Keys = &[
         "The delay between the event and the fault. A range gives a random delay.",
     ),
 ];
-const CHECK: Keys = &[
+const CHECK_KEY_DOCS: KeyDocs = &[
     ("always", "list of checks", "Invariants (safety checks) that must hold at all times."),
     ("eventually", "list of checks", "Liveness checks that must pass after all faults are healed."),
     (
@@ -130,18 +145,18 @@ const CHECK: Keys = &[
         "Situations that at least one seed of a sweep must reach. The sweep fails if none does.",
     ),
 ];
-const SHOWS: Keys = &[(
+const SHOWS_KEY_DOCS: KeyDocs = &[(
     "symptoms",
     "list",
     "The symptoms that a run must show: a comparison such as \"METRIC >= VALUE\" (also `<=` or \
      `==`), or \"violates(CHECK)\" for a check that is expected to fail.",
 )];
-const MEASURE: Keys = &[(
+const MEASURE_KEY_DOCS: KeyDocs = &[(
     "columns",
     "list of metrics",
     "The metrics that reports, sweeps and results print first, in this order.",
 )];
-const CLAIM: Keys = &[
+const CLAIM_KEY_DOCS: KeyDocs = &[
     (
         "report",
         "report",

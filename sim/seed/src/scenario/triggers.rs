@@ -2,13 +2,13 @@
 //! can only fire if the simulator, the node or one of the workloads records that event. The events
 //! of other kinds of nodes never occur.
 
-use crate::doc::Reader;
+use crate::doc::SettingsReader;
 use crate::plan::WhenSpec;
-use crate::registry::{Registry, simulator_events};
+use crate::registry::{Registry, simulator_event_names};
 
 /// Reports a problem if fault number `index` waits for an event that nothing in the scenario records.
-pub(super) fn check(
-    r: &mut Reader<'_>,
+pub(super) fn validate_trigger_event(
+    r: &mut SettingsReader<'_>,
     registry: &Registry,
     node: &str,
     index: usize,
@@ -20,7 +20,7 @@ pub(super) fn check(
         r.effective.iter().filter(|e| e.key.starts_with("workload.") && e.key.ends_with(".kind"));
     let mut workloads = kinds.filter_map(|kind| registry.workload(&kind.value));
     if contains_event(node.events)
-        || simulator_events().any(|event| event == word)
+        || simulator_event_names().any(|event| event == word)
         || workloads.any(|workload| contains_event(workload.events))
     {
         return;
@@ -36,5 +36,5 @@ pub(super) fn check(
         node.word,
         if events.is_empty() { "no events" } else { &events }
     );
-    r.problem(&format!("fault.{index}.when.event"), text);
+    r.add_problem(&format!("fault.{index}.when.event"), text);
 }

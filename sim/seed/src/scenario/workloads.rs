@@ -5,36 +5,36 @@
 
 use std::sync::Arc;
 
-use host::settings::{Setting, nearest};
+use host::settings::{Setting, suggest_spelling};
 
-use crate::doc::Reader;
-use crate::plan::is_node;
+use crate::doc::SettingsReader;
+use crate::plan::is_node_name;
 use crate::registry::{Params, Registry};
-use crate::workload::{HostParam, SetupWorkload, Workload};
+use crate::workload::{HostNameSetting, SetupWorkload, Workload};
 
 /// Returns the workloads, and whether any of them records wall-clock time.
-pub(super) fn read(
-    r: &mut Reader<'_>,
+pub(super) fn read_workloads(
+    r: &mut SettingsReader<'_>,
     registry: &Registry,
     hosts: u64,
 ) -> (Vec<Arc<dyn Workload>>, bool) {
     let mut out = Vec::<Arc<dyn Workload>>::new();
     let mut dated = false;
-    let count = r.tables("workload");
+    let count = r.declare_and_count_tables("workload");
     if count == 0 {
-        r.problem("workload", "a scenario needs at least one [[workload]]");
+        r.add_problem("workload", "a scenario needs at least one [[workload]]");
     }
     for i in 0..count {
         let section = format!("workload.{i}");
-        let kind = r.one(&section, "kind").unwrap_or_default();
-        r.note(&format!("{section}.kind"));
+        let kind = r.read_scalar(&section, "kind").unwrap_or_default();
+        r.record_effective(&format!("{section}.kind"));
         let Some(definition) = registry.workload(&kind) else {
             let names: Vec<&str> = registry.workloads.iter().map(|w| w.word).collect();
-            let hint = match nearest(&kind, names.iter().copied()) {
+            let hint = match suggest_spelling(&kind, names.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("available workloads: {}", names.join(", ")),
             };
-            r.problem(&format!("{section}.kind"), format!("unknown workload `{kind}`; {hint}"));
+            r.add_problem(&format!("{section}.kind"), format!("unknown workload `{kind}`; {hint}"));
             r.accept_below(&section);
             continue;
         };
@@ -44,24 +44,24 @@ pub(super) fn read(
         r.fields(&section, "", &definition.fields, &mut |name, text| {
             params.insert(name.to_string(), text.to_string());
             let is_host =
-                definition.fields.iter().any(|f| f.name == name && f.kind == HostParam::KIND);
-            if is_host && !is_node(text, hosts) {
+                definition.fields.iter().any(|f| f.name == name && f.kind == HostNameSetting::KIND);
+            if is_host && !is_node_name(text, hosts) {
                 return Err(format!("unknown host `{text}`; the hosts are n1 to n{hosts}"));
             }
-            definition.takes(name, text)
+            definition.validate_param(name, text)
         });
-        let is_preload = read_before(r, &section);
+        let is_preload = read_before_flag(r, &section);
         if r.problems.len() > problems_before {
             continue;
         }
         match definition.make(&params) {
             Ok(workload) if is_preload => out.push(Arc::new(SetupWorkload(workload))),
             Ok(workload) => out.push(workload),
-            Err((_, why)) => r.problem(&section, why),
+            Err((_, why)) => r.add_problem(&section, why),
         }
     }
     if !out.is_empty() && out.iter().all(|workload| workload.comes_before()) {
-        r.problem(
+        r.add_problem(
             "workload",
             "every workload sets `before`; a scenario needs at least one that runs in the load \
              phase",
@@ -70,9 +70,9 @@ pub(super) fn read(
     (out, dated)
 }
 
-fn read_before(r: &mut Reader<'_>, section: &str) -> bool {
-    let Some(text) = r.one(section, "before") else { return false };
+fn read_before_flag(r: &mut SettingsReader<'_>, section: &str) -> bool {
+    let Some(text) = r.read_scalar(section, "before") else { return false };
     let key = format!("{section}.before");
-    r.note(&key);
-    <bool as Setting>::parse(&text, "").map_err(|why| r.problem(&key, why)).unwrap_or(false)
+    r.record_effective(&key);
+    <bool as Setting>::parse(&text, "").map_err(|why| r.add_problem(&key, why)).unwrap_or(false)
 }

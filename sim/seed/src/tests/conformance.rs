@@ -5,25 +5,25 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::conformance::{Bench, BoxFuture, CASES, Case, PartitionableLink};
+use host::conformance::{BoxFuture, CASES, ConformanceCase, ConformanceEnv, PartitionableLink};
 use host::{Addr, Host};
 
-use super::{idle_scenario, outcome, reboot, registry, with_world};
-use crate::shared::Plugin;
+use super::{idle_scenario_text, reboot, registry_with_node, run_scenario_text, with_world};
+use crate::shared::MadsimPlugin;
 
-type Hosts = Arc<Mutex<BTreeMap<String, Host>>>;
+type HostsByName = Arc<Mutex<BTreeMap<String, Host>>>;
 
-struct SimBench {
-    hosts: Hosts,
+struct SimConformanceBench {
+    hosts: HostsByName,
 }
 
-impl SimBench {
+impl SimConformanceBench {
     fn host_index(name: &str) -> usize {
         if name == "n1" { 0 } else { 1 }
     }
 }
 
-impl Bench for SimBench {
+impl ConformanceEnv for SimConformanceBench {
     fn host(&self, name: &str) -> Host {
         self.hosts.lock().unwrap()[name].clone()
     }
@@ -85,15 +85,15 @@ impl PartitionableLink for SimLink {
     }
 }
 
-fn check(case: &'static Case, seed: u64) -> Result<(), String> {
+fn run_conformance_case(case: &'static ConformanceCase, seed: u64) -> Result<(), String> {
     let result: Arc<Mutex<Option<Result<(), String>>>> = Arc::default();
-    let hosts: Hosts = Arc::default();
+    let hosts: HostsByName = Arc::default();
     let result_slot = result.clone();
     let node = move |host: Host, _| {
         let hosts = hosts.clone();
         let result_slot = result_slot.clone();
         async move {
-            madsim::plugin::simulator::<Plugin>()
+            madsim::plugin::simulator::<MadsimPlugin>()
                 .shared
                 .world()
                 .env
@@ -106,7 +106,7 @@ fn check(case: &'static Case, seed: u64) -> Result<(), String> {
                 while !hosts.lock().unwrap().contains_key("n2") {
                     clock.sleep(Duration::from_millis(1)).await;
                 }
-                let bench = Arc::new(SimBench { hosts: hosts.clone() });
+                let bench = Arc::new(SimConformanceBench { hosts: hosts.clone() });
                 host.thread("main").spawn("case", async move {
                     *result_slot.lock().unwrap() = Some(case.run(bench).await);
                 });
@@ -114,7 +114,7 @@ fn check(case: &'static Case, seed: u64) -> Result<(), String> {
             std::future::pending::<std::io::Result<()>>().await
         }
     };
-    let outcome = outcome(registry(node), &idle_scenario("120s", 2), seed);
+    let outcome = run_scenario_text(registry_with_node(node), &idle_scenario_text("120s", 2), seed);
     result
         .lock()
         .unwrap()
@@ -128,7 +128,7 @@ fn simulated_backend_passes_the_conformance_suite() {
         .iter()
         .flat_map(|case| (0..5).map(move |seed| (case, seed)))
         .filter_map(|(case, seed)| {
-            let why = check(case, seed).err()?;
+            let why = run_conformance_case(case, seed).err()?;
             Some(format!("{} (seed {seed}): {why}", case.name))
         })
         .collect();

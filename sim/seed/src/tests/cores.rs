@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use host::{Host, Work};
 
-use super::{collect_reports, with_world};
+use super::{run_and_collect_reports, with_world};
 use crate::world::World;
 
-const SHARED: &str = "[cores]\nvalue = \"1\"\n[processors]\nvalue = \"shared\"\nabout = \"a\"\n\
+const SHARED_CORES_PROFILE: &str = "[cores]\nvalue = \"1\"\n[processors]\nvalue = \"shared\"\nabout = \"a\"\n\
                       origin = \"o\"\nfitted_on = []\n";
-const BEGIN_NS: u64 = 100_000_000;
+const WORK_START_NS: u64 = 100_000_000;
 
 /// Starts 20 ms of CPU work on two hosts simultaneously, and returns each host's name and
 /// completion time in ms. Another thread on the first host applies `after_5` to the world after 5
@@ -19,30 +19,30 @@ fn completion_times(
     after_5: fn(&mut World),
     after_50: fn(&mut World),
 ) -> Vec<(String, u64)> {
-    let node = move |host: Host, reports: super::Reports<(String, u64)>| async move {
+    let node = move |host: Host, reports: super::NodeReports<(String, u64)>| async move {
         let clock = host.clock();
         let sleep_until = |ns: u64| {
             let remaining = ns.saturating_sub(with_world(|world| world.now()));
             clock.sleep(Duration::from_nanos(remaining))
         };
-        sleep_until(BEGIN_NS).await;
+        sleep_until(WORK_START_NS).await;
         let thread = host.thread("works");
         let name = host.name().to_string();
         let worker = thread.clone();
         drop(thread.spawn("works", async move {
             worker.run(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
-            let took = with_world(|world| world.now()) - BEGIN_NS;
+            let took = with_world(|world| world.now()) - WORK_START_NS;
             reports.lock().unwrap().push((name, took / 1_000_000));
         }));
         if host.name() == "n1" {
-            sleep_until(BEGIN_NS + 5_000_000).await;
+            sleep_until(WORK_START_NS + 5_000_000).await;
             with_world(after_5);
-            sleep_until(BEGIN_NS + 50_000_000).await;
+            sleep_until(WORK_START_NS + 50_000_000).await;
             with_world(after_50);
         }
         std::future::pending().await
     };
-    let mut all = collect_reports(("500ms", 2, 1, constants), node);
+    let mut all = run_and_collect_reports(("500ms", 2, 1, constants), node);
     all.sort();
     all
 }
@@ -51,22 +51,26 @@ fn completion_times(
 fn hosts_compete_for_cores_only_when_shared() {
     let dedicated = completion_times("", |_| (), |_| ());
     assert!(dedicated.len() == 2 && dedicated.iter().all(|(_, ms)| *ms <= 21), "{dedicated:?}");
-    let shared = completion_times(SHARED, |_| (), |_| ());
+    let shared = completion_times(SHARED_CORES_PROFILE, |_| (), |_| ());
     assert!(shared.len() == 2 && shared.iter().all(|(_, ms)| (35..=41).contains(ms)), "{shared:?}");
 }
 
 #[test]
 fn paused_host_frees_shared_cores_and_resumes_later() {
-    let both = completion_times(SHARED, |world| world.pause(1, 0), |world| world.resume(1));
+    let both = completion_times(
+        SHARED_CORES_PROFILE,
+        |world| world.pause_process(1, 0),
+        |world| world.resume_process(1),
+    );
     assert!(both[0].1 <= 26 && (60..=72).contains(&both[1].1), "{both:?}");
 }
 
 #[test]
 fn crashed_host_frees_shared_cores() {
     let mut one = completion_times(
-        SHARED,
+        SHARED_CORES_PROFILE,
         |world| {
-            world.crash(1);
+            world.crash_process(1);
         },
         |_| (),
     );

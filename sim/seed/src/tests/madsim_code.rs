@@ -9,9 +9,10 @@ use madsim::task::{spawn, yield_now};
 use madsim::time::{interval, sleep, timeout};
 
 use super::{
-    Reports, collect_reports, idle_scenario, outcome, reboot, registry, scenario, with_world,
+    NodeReports, idle_scenario_text, parse_scenario, reboot, registry_with_node,
+    run_and_collect_reports, run_scenario_text, with_world,
 };
-use crate::outcome::{Class, Outcome};
+use crate::outcome::{FailureClass, Outcome};
 use crate::run::{Options, leak, run};
 
 const MS: Duration = Duration::from_millis(1);
@@ -25,12 +26,12 @@ fn try_run<F>(node: fn(Host) -> F) -> Result<Outcome, String>
 where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
-    let registry = leak(registry(move |host, _| node(host)));
-    run(&scenario(registry, &idle_scenario("2s", 2)), registry, &Options::seed(1))
+    let registry = leak(registry_with_node(move |host, _| node(host)));
+    run(&parse_scenario(registry, &idle_scenario_text("2s", 2)), registry, &Options::seed(1))
 }
 
 /// Reports every 10 ms from a madsim task.
-fn tick(name: String, reports: Reports<(String, Duration)>) {
+fn report_ticks(name: String, reports: NodeReports<(String, Duration)>) {
     spawn(async move {
         let mut ticks = interval(10 * MS);
         loop {
@@ -41,14 +42,14 @@ fn tick(name: String, reports: Reports<(String, Duration)>) {
 }
 
 /// Counts the reports from `name` between two times in milliseconds.
-fn count(ticks: &[(String, Duration)], name: &str, (from, to): (u32, u32)) -> usize {
+fn count_ticks(ticks: &[(String, Duration)], name: &str, (from, to): (u32, u32)) -> usize {
     ticks.iter().filter(|(source, at)| source == name && (from * MS..to * MS).contains(at)).count()
 }
 
 #[test]
 fn sleep_follows_madsim_rules_and_clocks_agree() {
     for spawned in [false, true] {
-        let slept = collect_reports(("1s", 2, 0, ""), move |host, reports| async move {
+        let slept = run_and_collect_reports(("1s", 2, 0, ""), move |host, reports| async move {
             let sleeper = async move {
                 for requested in [5 * MS, Duration::ZERO, 300 * MS] {
                     // Keeps the engine busy, so that the executor has other timers close by.
@@ -85,38 +86,44 @@ fn sleep_follows_madsim_rules_and_clocks_agree() {
 
 #[test]
 fn pausing_a_host_pauses_only_its_tasks() {
-    let ticks = collect_reports(("1s", 2, 0, ""), |host, reports| async move {
-        tick(host.name().to_string(), reports);
+    let ticks = run_and_collect_reports(("1s", 2, 0, ""), |host, reports| async move {
+        report_ticks(host.name().to_string(), reports);
         if host.name() == "n1" {
             host.clock().sleep(300 * MS).await;
-            with_world(|world| world.pause(1, 0));
+            with_world(|world| world.pause_process(1, 0));
             host.clock().sleep(300 * MS).await;
-            with_world(|world| world.resume(1));
+            with_world(|world| world.resume_process(1));
         }
         pending().await
     });
-    assert_eq!((count(&ticks, "n1", (350, 550)), count(&ticks, "n2", (350, 550))), (20, 0));
-    assert_eq!((count(&ticks, "n2", (50, 250)), count(&ticks, "n2", (700, 900))), (20, 20));
+    assert_eq!(
+        (count_ticks(&ticks, "n1", (350, 550)), count_ticks(&ticks, "n2", (350, 550))),
+        (20, 0)
+    );
+    assert_eq!(
+        (count_ticks(&ticks, "n2", (50, 250)), count_ticks(&ticks, "n2", (700, 900))),
+        (20, 20)
+    );
 }
 
 /// Starts a ticker when it is dropped.
-struct SpawnOnDrop(Reports<(String, Duration)>);
+struct SpawnOnDrop(NodeReports<(String, Duration)>);
 
 impl Drop for SpawnOnDrop {
     fn drop(&mut self) {
-        tick("spawned by Drop".to_string(), self.0.clone());
+        report_ticks("spawned by Drop".to_string(), self.0.clone());
     }
 }
 
 #[test]
 fn crash_kills_tasks_even_on_a_paused_host() {
     for (seed, paused) in (0..8).map(|seed| (seed, seed % 2 == 0)) {
-        let ticks = collect_reports(("1s", 2, seed, ""), move |host, reports| async move {
-            let boot = with_world(|world| world.env.hosts[1].boot());
+        let ticks = run_and_collect_reports(("1s", 2, seed, ""), move |host, reports| async move {
+            let boot = with_world(|world| world.env.hosts[1].boot_number());
             if host.name() == "n2" {
                 let in_task = SpawnOnDrop(reports.clone());
                 let _in_root = SpawnOnDrop(reports.clone());
-                tick(format!("boot {boot}"), reports);
+                report_ticks(format!("boot {boot}"), reports);
                 spawn(async move {
                     let _in_task = in_task;
                     sleep(320 * MS).await;
@@ -125,21 +132,21 @@ fn crash_kills_tasks_even_on_a_paused_host() {
                 return pending().await;
             }
             host.clock().sleep(300 * MS).await;
-            with_world(|world| paused.then(|| world.pause(1, 0)));
+            with_world(|world| paused.then(|| world.pause_process(1, 0)));
             host.clock().sleep(100 * MS).await;
             with_world(|world| reboot(world, 1));
             pending().await
         });
-        assert_eq!(count(&ticks, "boot 1", (50, 250)), 20);
-        assert_eq!(count(&ticks, "boot 1", (450, 9000)), 0);
-        assert_eq!(count(&ticks, "boot 2", (1500, 1700)), 20);
-        assert_eq!(count(&ticks, "spawned by Drop", (0, 9000)), 0);
+        assert_eq!(count_ticks(&ticks, "boot 1", (50, 250)), 20);
+        assert_eq!(count_ticks(&ticks, "boot 1", (450, 9000)), 0);
+        assert_eq!(count_ticks(&ticks, "boot 2", (1500, 1700)), 20);
+        assert_eq!(count_ticks(&ticks, "spawned by Drop", (0, 9000)), 0);
     }
 }
 
 #[test]
 fn no_task_outlives_its_run() {
-    let guards = collect_reports(("10ms", 2, 0, ""), |_, reports| async move {
+    let guards = run_and_collect_reports(("10ms", 2, 0, ""), |_, reports| async move {
         let guard = std::sync::Arc::new(());
         reports.lock().unwrap().push(std::sync::Arc::downgrade(&guard));
         spawn(async move {
@@ -161,7 +168,7 @@ fn task_panic_is_attributed_to_its_host() {
         pending().await
     });
     let outcome = outcome.unwrap();
-    assert_eq!(outcome.class, Some(Class::Panic));
+    assert_eq!(outcome.class, Some(FailureClass::Panic));
     let text = &outcome.violations[0].text;
     assert!(text.starts_with("n2: boom (") && text.contains("madsim_code.rs"), "{text}");
 }
@@ -176,7 +183,7 @@ fn task_that_never_waits_is_a_livelock() {
         });
         pending().await
     });
-    assert_eq!(spins.unwrap().class, Some(Class::Livelock));
+    assert_eq!(spins.unwrap().class, Some(FailureClass::Livelock));
     let waits = try_run(|_| async {
         spawn(async {
             loop {
@@ -192,7 +199,7 @@ fn task_that_never_waits_is_a_livelock() {
 #[test]
 fn waiting_for_a_madsim_timer_is_not_a_deadlock() {
     let class = |outcome: Result<Outcome, String>| outcome.unwrap().class;
-    assert_eq!(class(try_run(|_| pending())), Some(Class::Deadlock));
+    assert_eq!(class(try_run(|_| pending())), Some(FailureClass::Deadlock));
     // This sleep outlasts the run.
     let sleeper = |_| async {
         sleep(Duration::from_secs(3600)).await;
@@ -205,7 +212,7 @@ fn waiting_for_a_madsim_timer_is_not_a_deadlock() {
 
 #[test]
 fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
-    async fn call(host: Host, api: &str) -> io::Result<()> {
+    async fn call_unsupported_api(host: Host, api: &str) -> io::Result<()> {
         match api {
             "madsim::net" if host.name() == "n1" => {
                 drop(madsim::net::TcpStream::connect("n2:7000").await?)
@@ -221,11 +228,19 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
     let everywhere = ["madsim::net", "madsim::fs", "std::thread", "tokio::spawn"];
     let cases = everywhere.iter().flat_map(|api| [(*api, false), (*api, true)]);
     for (api, spawned) in cases.chain([("Thread::run", true)]) {
-        let registry = leak(registry(move |host, _| async move {
-            if spawned { spawn(call(host, api)).await? } else { call(host, api).await }
+        let registry = leak(registry_with_node(move |host, _| async move {
+            if spawned {
+                spawn(call_unsupported_api(host, api)).await?
+            } else {
+                call_unsupported_api(host, api).await
+            }
         }));
-        let error =
-            run(&scenario(registry, &idle_scenario("2s", 2)), registry, &Options::seed(1)).err();
+        let error = run(
+            &parse_scenario(registry, &idle_scenario_text("2s", 2)),
+            registry,
+            &Options::seed(1),
+        )
+        .err();
         let error = error.unwrap_or_else(|| panic!("{api} did not cause an error"));
         assert!(error.contains(api) && error.contains("not supported"), "{api}: {error}");
     }
@@ -234,17 +249,20 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
 #[test]
 fn seed_determines_random_numbers_task_order_and_select() {
     let choices = |seed| {
-        collect_reports(("10ms", 3, seed, ""), |_, reports: Reports<(u64, bool)>| async move {
-            for _ in 0..10 {
-                let reports = reports.clone();
-                spawn(async move {
-                    let first =
-                        tokio_real::select! { () = async {} => true, () = async {} => false };
-                    reports.lock().unwrap().push((madsim::rand::random(), first));
-                });
-            }
-            pending().await
-        })
+        run_and_collect_reports(
+            ("10ms", 3, seed, ""),
+            |_, reports: NodeReports<(u64, bool)>| async move {
+                for _ in 0..10 {
+                    let reports = reports.clone();
+                    spawn(async move {
+                        let first =
+                            tokio_real::select! { () = async {} => true, () = async {} => false };
+                        reports.lock().unwrap().push((madsim::rand::random(), first));
+                    });
+                }
+                pending().await
+            },
+        )
     };
     let first = choices(1);
     let other = choices(2);
@@ -263,7 +281,7 @@ fn using_madsim_rng_does_not_change_the_schedule() {
                 host.disk().sync_dir().await?;
             }
         };
-        outcome(registry(node), &idle_scenario("1s", 3), 5).digest
+        run_scenario_text(registry_with_node(node), &idle_scenario_text("1s", 3), 5).digest
     };
     assert_eq!(digest(0), digest(3));
 }

@@ -17,13 +17,13 @@ use std::sync::{Arc, Mutex};
 
 use host::{Host, Members};
 
-use crate::doc::Doc;
+use crate::doc::TomlDoc;
 use crate::outcome::Outcome;
 use crate::registry::{NoParams, Registry, node, workload};
 use crate::run::{Options, leak, run};
 use crate::scenario::Scenario;
-use crate::shared::Plugin;
-use crate::workload::{Client, ClientFuture, Load, Workload};
+use crate::shared::MadsimPlugin;
+use crate::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use crate::world::World;
 
 /// A workload whose one client performs a single dummy operation and then finishes or waits
@@ -37,16 +37,16 @@ impl Workload for IdleWorkload {
     fn clients(&self) -> u64 {
         1
     }
-    fn start(&self) -> Arc<dyn Load> {
+    fn start(&self) -> Arc<dyn WorkloadRun> {
         Arc::new(*self)
     }
 }
 
-impl Load for IdleWorkload {
+impl WorkloadRun for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            client.invoked(0, "nothing", "k", 0);
-            client.returned(0, crate::event::OpEnd::Ok, 1, 0);
+            client.record_invocation(0, "nothing", "k", 0);
+            client.record_return(0, crate::event::OpOutcome::Ok, 1, 0);
             if !self.finishes {
                 std::future::pending::<()>().await;
             }
@@ -58,7 +58,7 @@ impl Load for IdleWorkload {
 }
 
 /// Returns a registry with one node, `subject`, that runs `run`.
-fn registry<F, R>(run: R) -> Registry
+fn registry_with_node<F, R>(run: R) -> Registry
 where
     F: Future<Output = std::io::Result<()>> + Send + 'static,
     R: Fn(Host, Members) -> F + Clone + Send + Sync + 'static,
@@ -81,51 +81,51 @@ where
     }
 }
 
-fn scenario(registry: &Registry, text: &str) -> Arc<Scenario> {
-    scenario_with_constants(registry, text, "")
+fn parse_scenario(registry: &Registry, text: &str) -> Arc<Scenario> {
+    parse_with_constants(registry, text, "")
 }
 
 /// Parses a scenario whose profile is overridden by the TOML in `constants`.
-fn scenario_with_constants(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
+fn parse_with_constants(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
     let text = format!("title = \"t\"\nprofile = \"p\"\n{text}");
-    let mut doc = Doc::parse("test.toml", &text, "").unwrap();
+    let mut doc = TomlDoc::parse("test.toml", &text, "").unwrap();
     let price = "[cost.conformance_hold.base]\nvalue = \"20ms\"\nabout = \"a\"\norigin = \"o\"\n\
                  fitted_on = []\n";
     let profile = include_str!("../../../profiles/dotnet_container.toml");
-    doc.merge(Doc::parse("dotnet_container.toml", profile, "profile").unwrap());
-    doc.merge(Doc::parse("here.toml", constants, "profile").unwrap());
-    doc.merge(Doc::parse("p.toml", price, "profile").unwrap());
+    doc.merge(TomlDoc::parse("dotnet_container.toml", profile, "profile").unwrap());
+    doc.merge(TomlDoc::parse("here.toml", constants, "profile").unwrap());
+    doc.merge(TomlDoc::parse("p.toml", price, "profile").unwrap());
     Arc::new(Scenario::read("test", &doc, registry).unwrap_or_else(|p| panic!("{p:?}")))
 }
 
-fn outcome(registry: Registry, text: &str, seed: u64) -> Outcome {
+fn run_scenario_text(registry: Registry, text: &str, seed: u64) -> Outcome {
     let registry = leak(registry);
-    let scenario = scenario(registry, text);
+    let scenario = parse_scenario(registry, text);
     run(&scenario, registry, &Options::seed(seed)).unwrap()
 }
 
 /// The values that nodes report to their test.
-type Reports<T> = Arc<Mutex<Vec<T>>>;
+type NodeReports<T> = Arc<Mutex<Vec<T>>>;
 
 /// Runs `node` on `hosts` hosts under an idle workload, and returns the values that it reported in
 /// all boots. `constants` overrides parts of the profile.
-fn collect_reports<T, F>(
+fn run_and_collect_reports<T, F>(
     (duration, hosts, seed, constants): (&str, u64, u64, &str),
-    node: impl Fn(Host, Reports<T>) -> F + Clone + Send + Sync + 'static,
+    node: impl Fn(Host, NodeReports<T>) -> F + Clone + Send + Sync + 'static,
 ) -> Vec<T>
 where
     T: Send + 'static,
     F: Future<Output = std::io::Result<()>> + Send + 'static,
 {
-    let reports = Reports::default();
+    let reports = NodeReports::default();
     let node_reports = reports.clone();
-    let registry = leak(registry(move |host, _| node(host, node_reports.clone())));
-    let scenario = scenario_with_constants(registry, &idle_scenario(duration, hosts), constants);
+    let registry = leak(registry_with_node(move |host, _| node(host, node_reports.clone())));
+    let scenario = parse_with_constants(registry, &idle_scenario_text(duration, hosts), constants);
     run(&scenario, registry, &Options::seed(seed)).unwrap();
     std::mem::take(&mut *reports.lock().unwrap())
 }
 
-fn idle_scenario(duration: &str, hosts: u64) -> String {
+fn idle_scenario_text(duration: &str, hosts: u64) -> String {
     format!(
         "duration = \"{duration}\"\nsettle = \"1ms\"\n[cluster]\nnode = \"subject\"\nhosts = {hosts}\n\
          [[workload]]\nkind = \"waits\"\n"
@@ -134,7 +134,7 @@ fn idle_scenario(duration: &str, hosts: u64) -> String {
 
 /// Runs a closure on the world from within a node, and wakes the engine.
 fn with_world<T>(action: impl FnOnce(&mut World) -> T) -> T {
-    let shared = *madsim::plugin::simulator::<Plugin>().shared;
+    let shared = *madsim::plugin::simulator::<MadsimPlugin>().shared;
     let mut world = shared.world();
     let result = action(&mut world);
     world.env.scheduler.wake_engine();
@@ -143,6 +143,6 @@ fn with_world<T>(action: impl FnOnce(&mut World) -> T) -> T {
 
 /// Crashes a host's process and restarts it.
 fn reboot(world: &mut World, host: usize) {
-    world.crash(host);
-    world.boot(host);
+    world.crash_process(host);
+    world.boot_host(host);
 }

@@ -7,9 +7,9 @@ use host::Host;
 use host::unit::{Rate, Ratio, Size};
 use proptest::prelude::*;
 
-use super::collect_reports;
-use crate::fault::Control;
-use crate::shared::Plugin;
+use super::run_and_collect_reports;
+use crate::fault::FaultControl;
+use crate::shared::MadsimPlugin;
 use crate::workload::{RetryHint, RetryHints};
 use crate::world::World;
 
@@ -26,12 +26,12 @@ macro_rules! acts {
 
         impl Act {
             fn begin(self, world: &mut World, line: usize) {
-                let mut $control = Control::new(world, line, line as u64, 0);
+                let mut $control = FaultControl::new(world, line, line as u64, 0);
                 match self { $( Act::$name $(($value))? => { $begin; } )* }
             }
 
             fn end(self, world: &mut World, line: usize) {
-                let mut $control = Control::new(world, line, line as u64, 0);
+                let mut $control = FaultControl::new(world, line, line as u64, 0);
                 match self { $( Act::$name { .. } => { $end; } )* }
             }
         }
@@ -47,65 +47,65 @@ macro_rules! acts {
 acts! { |control|
     SlowLink(slow: (u64, u64) = (0u64..1_000_000, 0u64..3_000_000_000)) =>
         control.slow_link(0, 1, slow.0, Rate(slow.1)), control.unslow_link(0, 1);
-    Loss(ppm: u32 = 0u32..=1_000_000) =>
-        control.lose_frames(0, 1, Ratio(ppm)), control.keep_frames(0, 1);
-    Cut => control.cut(0, 1), control.heal(0, 1);
-    Hold => control.hold_link(0, 1), control.release_link(0, 1);
-    Forget => control.forget_connections(0, 1), control.know_connections(0, 1);
-    Duplicate(ppm: u32 = 0u32..=1_000_000) =>
-        control.duplicate_frames(0, 1, Ratio(ppm), 5), control.spare_frames(0, 1);
+    PacketLoss(ppm: u32 = 0u32..=1_000_000) =>
+        control.lose_frames(0, 1, Ratio(ppm)), control.stop_losing_frames(0, 1);
+    Partition => control.cut(0, 1), control.heal(0, 1);
+    HoldLink => control.hold_link(0, 1), control.release_link(0, 1);
+    ForgetConnections => control.blackhole_connections(0, 1), control.unblackhole_connections(0, 1);
+    DuplicateMessages(ppm: u32 = 0u32..=1_000_000) =>
+        control.duplicate_frames(0, 1, Ratio(ppm), 5), control.end_message_fault(0, 1);
     SlowReader(rate: u64 = 0u64..1_000_000) =>
         control.slow_reader(0, Rate(rate)), control.unslow_reader(0);
     SlowDisk(factor: u64 = 2u64..2_000_000) => control.slow_disk(0, factor), control.unslow_disk(0);
     FullDisk(leaves: u64 = 0u64..1_000_000) =>
         control.fill_disk(0, Size(leaves)), control.unfill_disk(0);
     // Twelve drifts add up to less than 50%, so the node's sleeps finish within the load phase.
-    Drift(ppm: i64 = -40_000i64..40_000) => control.drift_clock(0, ppm), control.undrift_clock(0);
-    Step(ns: i64 = -1i64 << 45..1 << 45) => control.step_clock(0, ns), control.unstep_clock(0);
-    Strobe(ns: i64 = -1i64 << 45..1 << 45) => control.strobe_clock(0, ns), control.unstep_clock(0);
+    ClockDrift(ppm: i64 = -40_000i64..40_000) => control.drift_clock(0, ppm), control.undrift_clock(0);
+    ClockStep(ns: i64 = -1i64 << 45..1 << 45) => control.step_clock(0, ns), control.unstep_clock(0);
+    ClockStrobe(ns: i64 = -1i64 << 45..1 << 45) => control.strobe_clock(0, ns), control.unstep_clock(0);
     // Applied to the other host, because the node on host 0 needs its timers.
-    Stop => control.stop_clock(1), control.unstop_clock(1);
-    Sleep => control.stop_timers(1), control.start_timers(1);
-    Coarse(ns: u64 = 1u64..2_000_000) => control.coarsen_clock(0, ns), control.uncoarsen_clock(0);
-    Late(ns: u64 = 0u64..2_000_000) => control.delay_timers(0, ns), control.undelay_timers(0);
-    Steal(ppm: u32 = 0u32..900_000) =>
+    StopClock => control.stop_clock(1), control.unstop_clock(1);
+    SuspendHost => control.stop_timers(1), control.start_timers(1);
+    CoarseClock(ns: u64 = 1u64..2_000_000) => control.coarsen_clock(0, ns), control.uncoarsen_clock(0);
+    LateTimers(ns: u64 = 0u64..2_000_000) => control.delay_timers(0, ns), control.undelay_timers(0);
+    CpuSteal(ppm: u32 = 0u32..900_000) =>
         control.steal_cores(0, Ratio(ppm), 1_000), control.return_cores(0);
-    Urge(ns: u64 = 1u64..1_000_000) =>
-        control.urge(CLIENT, RetryHint::Hurry { within: Duration::from_nanos(ns) }), control.calm();
+    RetryHint(ns: u64 = 1u64..1_000_000) =>
+        control.set_retry_hint(CLIENT_HOST_INDEX, RetryHint::Hurry { within: Duration::from_nanos(ns) }), control.clear_retry_hints();
 }
 
 /// The index of the only client host, which follows the two nodes.
-const CLIENT: usize = 2;
+const CLIENT_HOST_INDEX: usize = 2;
 
 /// The model parameters that faults can change.
 #[derive(Debug, PartialEq)]
 struct ModelState {
-    link: (u64, Ratio, Option<Rate>),
+    link_params: (u64, Ratio, Option<Rate>),
     /// (partitioned, partitioned or held, some node is unreachable from another, number of
     /// per-message faults).
     connectivity: (bool, bool, bool, usize),
     reads_slowly: bool,
     disk_speed: u32,
     free_space: u64,
-    drift: i64,
+    clock_drift_ppm: i64,
     wall_minus_mono: u64,
-    other_clock_runs: bool,
-    other_is_suspended: bool,
+    peer_clock_runs: bool,
+    peer_is_suspended: bool,
     clock_is_precise: bool,
     cpu_speed: u32,
-    timer: u64,
-    client_overrides: RetryHints,
+    timer_delivery_time: u64,
+    client_retry_hints: RetryHints,
 }
 
-fn model_state(world: &mut World) -> ModelState {
+fn capture_model_state(world: &mut World) -> ModelState {
     let World { env, network, storage, cpus, clocks, .. } = world;
     let now = env.now();
-    let timer = clocks[0].add_lateness(env, 7);
-    let link = network.link((0, 1));
+    let timer_delivery_time = clocks[0].add_timer_lateness(env, 7);
+    let link = network.link_model((0, 1));
     let clock = clocks[0].model();
     let other = clocks[1].model();
     ModelState {
-        link: (link.extra_latency_ns, link.loss_at(now), link.bandwidth),
+        link_params: (link.extra_latency_ns, link.loss_at(now), link.bandwidth),
         connectivity: (
             link.is_cut(),
             network.is_blocked((0, 1)),
@@ -113,30 +113,31 @@ fn model_state(world: &mut World) -> ModelState {
             network.message_fault_count(),
         ),
         reads_slowly: network.reads_slowly(0),
-        disk_speed: storage.device_mut(0).speed(),
+        disk_speed: storage.first_device_mut(0).speed_ppm(),
         free_space: storage.disk(0).files().space_left(),
-        drift: clock.drift_ppm(),
+        clock_drift_ppm: clock.drift_ppm(),
         wall_minus_mono: clock.wall(now).0 - clock.mono(now).0,
-        other_clock_runs: other.mono(now + 1_000_000) > other.mono(now),
-        other_is_suspended: other.is_asleep(),
+        peer_clock_runs: other.mono(now + 1_000_000) > other.mono(now),
+        peer_is_suspended: other.is_suspended(),
         clock_is_precise: clocks[0].read_mono(env) == clock.mono(now),
-        cpu_speed: cpus.speed(0),
-        timer,
-        client_overrides: env.faults.use_retry_hints(CLIENT),
+        cpu_speed: cpus.speed_ppm(0),
+        timer_delivery_time,
+        client_retry_hints: env.faults.use_retry_hints(CLIENT_HOST_INDEX),
     }
 }
 
 /// Begins and ends every fault in `faults`, interleaved according to `order`. Returns the model
 /// state before the first begins, after the last begins, and after all have ended.
-fn run_faults(faults: Vec<Act>, order: Vec<usize>) -> Vec<ModelState> {
-    collect_reports(("500ms", 2, 1, ""), move |host: Host, reports| {
+fn begin_and_end_faults(faults: Vec<Act>, order: Vec<usize>) -> Vec<ModelState> {
+    run_and_collect_reports(("500ms", 2, 1, ""), move |host: Host, reports| {
         let faults = faults.clone();
         let order = order.clone();
         async move {
-            let shared = *madsim::plugin::simulator::<Plugin>().shared;
+            let shared = *madsim::plugin::simulator::<MadsimPlugin>().shared;
             if host.name() == "n1" {
                 let mut active: Vec<usize> = Vec::new();
-                let report = || reports.lock().unwrap().push(model_state(&mut shared.world()));
+                let report =
+                    || reports.lock().unwrap().push(capture_model_state(&mut shared.world()));
                 shared.world().env.faults.set_plan_len(faults.len());
                 report();
                 for (index, act) in faults.iter().enumerate() {
@@ -171,7 +172,7 @@ proptest! {
     fn models_are_restored_after_overlapping_faults(
         acts in prop::collection::vec(act(), 1..12), order in prop::collection::vec(0usize..64, 12),
     ) {
-        let found = run_faults(acts, order);
+        let found = begin_and_end_faults(acts, order);
         prop_assert_eq!(found.len(), 3, "the node did not finish");
         prop_assert_eq!(&found[2], &found[0]);
     }
@@ -183,19 +184,19 @@ fn overlapping_faults_add_up_or_the_worst_applies() {
         Act::SlowLink((5, 900)),
         Act::SlowLink((7, 0)),
         Act::SlowLink((1, 800)),
-        Act::Loss(10),
-        Act::Loss(30),
-        Act::Loss(20),
+        Act::PacketLoss(10),
+        Act::PacketLoss(30),
+        Act::PacketLoss(20),
         Act::SlowDisk(4),
         Act::SlowDisk(8),
         Act::FullDisk(500),
         Act::FullDisk(100),
-        Act::Drift(3_000),
-        Act::Drift(-1_000),
+        Act::ClockDrift(3_000),
+        Act::ClockDrift(-1_000),
     ];
-    let found = run_faults(acts, vec![1; 12]);
+    let found = begin_and_end_faults(acts, vec![1; 12]);
     let middle = &found[1];
-    assert_eq!(middle.link, (13, Ratio(30), Some(Rate(800))));
+    assert_eq!(middle.link_params, (13, Ratio(30), Some(Rate(800))));
     assert_eq!((middle.disk_speed, middle.free_space), (125_000, 100));
-    assert_eq!(middle.drift - found[0].drift, 2_000);
+    assert_eq!(middle.clock_drift_ppm - found[0].clock_drift_ppm, 2_000);
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use host::Event;
 use host::unit::Ratio;
 
-use super::{idle_scenario, registry, scenario};
+use super::{idle_scenario_text, parse_scenario, registry_with_node};
 use crate::event::KernelEvent;
-use crate::fault::{Control, Fault};
-use crate::outcome::{Class, Why};
+use crate::fault::{Fault, FaultControl};
+use crate::outcome::{FailureClass, NoEffectReason};
 use crate::plan::Plan;
 use crate::registry::{NoParams, Registry, fault};
 use crate::run::{Options, leak, run};
@@ -19,27 +19,27 @@ use crate::run::{Options, leak, run};
 /// `[tolerates]` must allow).
 enum TestFault {
     Crash,
-    Tear,
-    Wipe,
+    TornPowerLoss,
+    WipeDisk,
 }
 
 impl Fault for TestFault {
-    fn begin(&self, control: &mut Control<'_>, hosts: &[usize]) -> String {
+    fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         for host in hosts {
             match self {
                 TestFault::Crash => control.crash(*host),
-                TestFault::Wipe => drop(control.wipe_disk(*host)),
-                TestFault::Tear => control.torn_power_loss(*host, 512, Ratio(0), Ratio(0)),
+                TestFault::WipeDisk => drop(control.wipe_disk(*host)),
+                TestFault::TornPowerLoss => control.torn_power_loss(*host, 512, Ratio(0), Ratio(0)),
             }
         }
         String::new()
     }
 
-    fn end(&self, control: &mut Control<'_>, hosts: &[usize]) {
+    fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
             match self {
-                TestFault::Wipe => control.unwipe(*host),
-                TestFault::Crash | TestFault::Tear => control.boot(*host),
+                TestFault::WipeDisk => control.unwipe(*host),
+                TestFault::Crash | TestFault::TornPowerLoss => control.boot(*host),
             }
         }
     }
@@ -53,18 +53,18 @@ fn test_registry() -> Registry {
     };
     let faults = vec![
         fault("crash", "For tests.", |_: NoParams| TestFault::Crash),
-        fault("wipe", "For tests.", |_: NoParams| TestFault::Wipe),
-        fault("tear", "For tests.", |_: NoParams| TestFault::Tear),
+        fault("wipe", "For tests.", |_: NoParams| TestFault::WipeDisk),
+        fault("tear", "For tests.", |_: NoParams| TestFault::TornPowerLoss),
     ];
-    Registry { faults, ..registry(node) }
+    Registry { faults, ..registry_with_node(node) }
 }
 
 /// Returns a scenario with three hosts, one second of load and the given faults.
 fn scenario_text(faults: &[&str]) -> String {
-    idle_scenario("1s", 3) + &faults.concat()
+    idle_scenario_text("1s", 3) + &faults.concat()
 }
 
-fn fault_entry(kind: &str, rest: &str) -> String {
+fn fault_toml(kind: &str, rest: &str) -> String {
     format!("[[fault]]\nkind = \"{kind}\"\n{rest}\n")
 }
 
@@ -72,7 +72,7 @@ fn fault_entry(kind: &str, rest: &str) -> String {
 fn ineffective_fault_reports_its_reason() {
     let registry = leak(test_registry());
     let ineffective = |faults: &[String]| {
-        let scenario = scenario(registry, &scenario_text(&[&faults.concat()]));
+        let scenario = parse_scenario(registry, &scenario_text(&[&faults.concat()]));
         let outcome = run(&scenario, registry, &Options::seed(5)).unwrap();
         let reason = outcome.idle.iter().map(|ineffective| {
             (ineffective.kind.clone(), ineffective.why, ineffective.text.clone())
@@ -80,52 +80,57 @@ fn ineffective_fault_reports_its_reason() {
         reason.collect::<Vec<_>>()
     };
     let reason = |kind: &str, why, text: &str| vec![(kind.to_string(), why, text.to_string())];
-    let crash = fault_entry("crash", "on = \"n2\"\nwhen = \"100ms\"");
+    let crash = fault_toml("crash", "on = \"n2\"\nwhen = \"100ms\"");
     assert_eq!(ineffective(std::slice::from_ref(&crash)), []);
     assert_eq!(
-        ineffective(&[fault_entry("wipe", "on = \"n2\"")]),
-        reason("wipe", Why::Spared, "skipped n2: over the [tolerates] limit (forgets = 0)")
+        ineffective(&[fault_toml("wipe", "on = \"n2\"")]),
+        reason(
+            "wipe",
+            NoEffectReason::Spared,
+            "skipped n2: over the [tolerates] limit (forgets = 0)"
+        )
     );
     assert_eq!(
-        ineffective(&[
-            fault_entry("wipe", "on = \"n2\""),
-            "[tolerates]\nforgets = 1\n".to_string()
-        ]),
+        ineffective(&[fault_toml("wipe", "on = \"n2\""), "[tolerates]\nforgets = 1\n".to_string()]),
         [],
         "wiping an empty disk has an effect, because it stops the node"
     );
     assert_eq!(
-        ineffective(&[fault_entry("tear", "on = \"n2\"")]),
+        ineffective(&[fault_toml("tear", "on = \"n2\"")]),
         [],
         "a power loss has an effect even with nothing to tear"
     );
     assert_eq!(
-        ineffective(&[crash.clone(), fault_entry("tear", "on = \"n2\"\nwhen = \"200ms\"")]),
-        reason("tear", Why::Down, "n2 was down")
+        ineffective(&[crash.clone(), fault_toml("tear", "on = \"n2\"\nwhen = \"200ms\"")]),
+        reason("tear", NoEffectReason::Down, "n2 was down")
     );
     assert_eq!(
-        ineffective(&[crash.clone(), fault_entry("crash", "on = \"n2\"\nwhen = \"200ms\"")]),
-        reason("crash", Why::Down, "n2 was down")
+        ineffective(&[crash.clone(), fault_toml("crash", "on = \"n2\"\nwhen = \"200ms\"")]),
+        reason("crash", NoEffectReason::Down, "n2 was down")
     );
     assert_eq!(
-        ineffective(&[fault_entry("crash", "on = \"leader\"")]),
-        reason("crash", Why::Nobody, "`leader` matched no host at that time")
+        ineffective(&[fault_toml("crash", "on = \"leader\"")]),
+        reason("crash", NoEffectReason::Nobody, "`leader` matched no host at that time")
     );
     assert_eq!(
-        ineffective(&[fault_entry("crash", "when = \"2s\"")]),
-        reason("crash", Why::Late, "the load phase ended before it was due")
+        ineffective(&[fault_toml("crash", "when = \"2s\"")]),
+        reason("crash", NoEffectReason::Late, "the load phase ended before it was due")
     );
     let after = |event: &str, nth: u64| {
-        fault_entry("crash", &format!("on = \"n1\"\nwhen = {{ event = \"{event}\", nth = {nth} }}"))
+        fault_toml("crash", &format!("on = \"n1\"\nwhen = {{ event = \"{event}\", nth = {nth} }}"))
     };
     assert_eq!(
         ineffective(&[after("renamed", 1)]),
-        reason("crash", Why::NoEvent, "no renamed event occurred")
+        reason("crash", NoEffectReason::NoEvent, "no renamed event occurred")
     );
     let died = KernelEvent::Crashed { tasks: 1 }.word();
     assert_eq!(
         ineffective(&[crash, after(died, 4)]),
-        reason("crash", Why::NoEvent, &format!("{died} #4 never occurred (only 1 seen)"))
+        reason(
+            "crash",
+            NoEffectReason::NoEvent,
+            &format!("{died} #4 never occurred (only 1 seen)")
+        )
     );
 }
 
@@ -133,10 +138,10 @@ fn ineffective_fault_reports_its_reason() {
 #[test]
 fn each_trigger_fires_at_every_occurrence_and_replays() {
     let registry = leak(test_registry());
-    let first = fault_entry("crash", "on = \"n2\"\nwhen = \"50ms\"\nlasts = \"20ms\"");
+    let first = fault_toml("crash", "on = \"n2\"\nwhen = \"50ms\"\nlasts = \"20ms\"");
     let run_with = |when: &str, rest: &str, plan: Option<Plan>| {
-        let each = fault_entry("crash", &format!("on = \"there\"\nwhen = {{ {when} }}\n{rest}"));
-        let scenario = scenario(registry, &scenario_text(&[&first, &each]));
+        let each = fault_toml("crash", &format!("on = \"there\"\nwhen = {{ {when} }}\n{rest}"));
+        let scenario = parse_scenario(registry, &scenario_text(&[&first, &each]));
         run(&scenario, registry, &Options { plan, ..Options::seed(5) }).unwrap()
     };
     let booted = "event = \"booted\", nth = \"each\", after = \"0ms..30ms\"";
@@ -151,7 +156,7 @@ fn each_trigger_fires_at_every_occurrence_and_replays() {
     let fired_count = repeats.len() as u64 + 1;
     // The last repeat may have been due after the load phase ended.
     assert!(outcome.faults[0].fired == fired_count && outcome.faults[0].drawn <= fired_count + 1);
-    let file = Plan::parse("plan.toml", &outcome.plan().artifact(), registry, 3).unwrap();
+    let file = Plan::parse("plan.toml", &outcome.plan().to_toml(), registry, 3).unwrap();
     assert_eq!(run_with(booted, lasts, Some(file)).digest, outcome.digest);
 
     assert_eq!(run_with(booted, &format!("times = 3\n{lasts}"), None).fired.len(), 4);
@@ -163,5 +168,10 @@ fn each_trigger_fires_at_every_occurrence_and_replays() {
         overlap.fired
     );
     let self_triggering = run_with("event = \"fault\", nth = \"each\"", "", None);
-    assert_eq!(self_triggering.class, Some(Class::Livelock), "{:?}", self_triggering.violations);
+    assert_eq!(
+        self_triggering.class,
+        Some(FailureClass::Livelock),
+        "{:?}",
+        self_triggering.violations
+    );
 }

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use host::{Addr, Class, Host, Style};
+use host::{Addr, DeliveryMode, Host, IoClass};
 
-use super::{collect_reports, with_world};
+use super::{run_and_collect_reports, with_world};
 
-const TALK: Class = Class("talk");
+const MESSAGE_CLASS: IoClass = IoClass("talk");
 
 /// Heals or partitions the link from the second host to the first.
-fn set_return_path(connected: bool) {
+fn set_return_path_connected(connected: bool) {
     with_world(|w| {
         if connected {
             w.network.heal(&mut w.env, (1, 0), 0)
@@ -23,23 +23,23 @@ fn set_return_path(connected: bool) {
     });
 }
 
-async fn listen(host: &Host, at: &Addr) -> std::io::Result<()> {
+async fn accept_and_abort(host: &Host, at: &Addr) -> std::io::Result<()> {
     let listener = host.net().listen(at).await?;
     let (tx, mut rx) = listener.accept().await?.split();
     rx.recv().await?;
-    set_return_path(false);
+    set_return_path_connected(false);
     tx.abort();
     host.clock().sleep(Duration::from_millis(100)).await;
-    set_return_path(true);
+    set_return_path_connected(true);
     std::future::pending().await
 }
 
 /// Sends repeatedly, and returns the time until a send fails.
 async fn send_until_error(host: &Host, to: &Addr) -> std::io::Result<Duration> {
-    let conn = host.net().dial(to, Duration::from_secs(1), Style::Stream).await?;
+    let conn = host.net().dial(to, Duration::from_secs(1), DeliveryMode::Stream).await?;
     let (mut tx, _rx) = conn.split();
     let from = host.clock().now();
-    while tx.send(TALK, vec![7; 10].into()).await.is_ok() {
+    while tx.send(MESSAGE_CLASS, vec![7; 10].into()).await.is_ok() {
         host.clock().sleep(Duration::from_millis(5)).await;
     }
     Ok(host.clock().now().since(from))
@@ -47,10 +47,10 @@ async fn send_until_error(host: &Host, to: &Addr) -> std::io::Result<Duration> {
 
 #[test]
 fn lost_reset_is_sent_again() {
-    let took = collect_reports(("1s", 2, 3, ""), |host: Host, reports| async move {
+    let took = run_and_collect_reports(("1s", 2, 3, ""), |host: Host, reports| async move {
         let second = Addr("n2:7000".to_string());
         if host.name() == "n2" {
-            return listen(&host, &second).await;
+            return accept_and_abort(&host, &second).await;
         }
         host.clock().sleep(Duration::from_millis(50)).await;
         let took = send_until_error(&host, &second).await?;

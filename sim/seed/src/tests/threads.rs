@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::{Host, Work};
 
-use super::{Reports, collect_reports, reboot, with_world};
+use super::{NodeReports, reboot, run_and_collect_reports, with_world};
 
 fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
@@ -13,7 +13,7 @@ fn ms(n: u64) -> Duration {
 
 /// Records the time of each of its polls, in milliseconds since `origin`, which is when the node's
 /// second task starts.
-async fn observe(host: Host, polls: Reports<u64>, origin: host::Mono) {
+async fn record_poll_times(host: Host, polls: NodeReports<u64>, origin: host::Mono) {
     loop {
         polls.lock().unwrap().push(host.clock().now().since(origin).as_millis() as u64);
         host.clock().sleep(ms(1)).await;
@@ -22,12 +22,14 @@ async fn observe(host: Host, polls: Reports<u64>, origin: host::Mono) {
 
 /// Runs a node on which the task `blocks` shares a thread with the observer. Returns the observer's
 /// poll times from all boots.
-fn polls_beside<F>(blocks: impl Fn(Host, u32) -> F + Clone + Send + Sync + 'static) -> Vec<u64>
+fn poll_times_beside_task<F>(
+    blocks: impl Fn(Host, u32) -> F + Clone + Send + Sync + 'static,
+) -> Vec<u64>
 where
     F: Future<Output = ()> + Send + 'static,
 {
     let boots = Arc::new(Mutex::new(0));
-    collect_reports(("500ms", 1, 1, ""), move |host: Host, reports| {
+    run_and_collect_reports(("500ms", 1, 1, ""), move |host: Host, reports| {
         let blocks = blocks.clone();
         let boots = boots.clone();
         async move {
@@ -38,7 +40,7 @@ where
             };
             let origin = host.clock().now();
             let thread = host.thread("t");
-            drop(thread.spawn("observe", observe(host.clone(), reports, origin)));
+            drop(thread.spawn("observe", record_poll_times(host.clone(), reports, origin)));
             drop(thread.spawn("blocks", blocks(host.clone(), boot)));
             std::future::pending().await
         }
@@ -46,26 +48,26 @@ where
 }
 
 /// Counts the polls strictly between `low` and `high`.
-fn count_between(polls: &[u64], low: u64, high: u64) -> usize {
+fn count_polls_between(polls: &[u64], low: u64, high: u64) -> usize {
     polls.iter().filter(|at| **at > low && **at < high).count()
 }
 
 #[test]
 fn dropping_the_future_unblocks_the_thread() {
-    let polls = polls_beside(|host, _| async move {
+    let polls = poll_times_beside_task(|host, _| async move {
         let thread = host.thread("t");
         host.clock().sleep(ms(10)).await;
         let blocked = thread.block(std::future::pending::<()>());
-        assert!(host.clock().within(ms(20), blocked).await.is_none());
+        assert!(host.clock().timeout(ms(20), blocked).await.is_none());
         host.clock().sleep(ms(500)).await;
     });
-    assert_eq!(count_between(&polls, 10, 30), 0, "{polls:?}");
-    assert!(count_between(&polls, 30, 60) > 20, "{polls:?}");
+    assert_eq!(count_polls_between(&polls, 10, 30), 0, "{polls:?}");
+    assert!(count_polls_between(&polls, 30, 60) > 20, "{polls:?}");
 }
 
 #[test]
 fn cancelling_the_task_unblocks_the_thread() {
-    let polls = polls_beside(|host, _| async move {
+    let polls = poll_times_beside_task(|host, _| async move {
         let thread = host.thread("t");
         let clock = host.clock();
         let own = thread.clone();
@@ -79,13 +81,13 @@ fn cancelling_the_task_unblocks_the_thread() {
             task.cancel();
         }));
     });
-    assert_eq!(count_between(&polls, 11, 29), 0, "{polls:?}");
-    assert!(count_between(&polls, 31, 60) > 20, "{polls:?}");
+    assert_eq!(count_polls_between(&polls, 11, 29), 0, "{polls:?}");
+    assert!(count_polls_between(&polls, 31, 60) > 20, "{polls:?}");
 }
 
 #[test]
 fn thread_stays_blocked_across_a_pause_until_reboot() {
-    let polls = polls_beside(|host, boot| async move {
+    let polls = poll_times_beside_task(|host, boot| async move {
         let thread = host.thread("t");
         if boot > 1 {
             return;
@@ -95,8 +97,8 @@ fn thread_stays_blocked_across_a_pause_until_reboot() {
         drop(host.thread("other").spawn("pauses", async move {
             other.sleep(ms(10)).await;
             with_world(|world| {
-                world.pause(0, 0);
-                world.resume(0);
+                world.pause_process(0, 0);
+                world.resume_process(0);
             });
             other.sleep(ms(20)).await;
             with_world(|world| reboot(world, 0));
@@ -112,14 +114,14 @@ fn thread_stays_blocked_across_a_pause_until_reboot() {
 fn timed_out_work_inside_a_block_stops_using_the_thread() {
     let done = Arc::new(Mutex::new(None));
     let result_slot = done.clone();
-    polls_beside(move |host, _| {
+    poll_times_beside_task(move |host, _| {
         let result_slot = result_slot.clone();
         async move {
             let thread = host.thread("t");
             let clock = host.clock();
             let work = Work { kind: "conformance_hold", bytes: 0 };
             let span = thread.block(async {
-                assert!(clock.within(ms(5), thread.run(work, || ())).await.is_none());
+                assert!(clock.timeout(ms(5), thread.run(work, || ())).await.is_none());
                 let start = clock.now();
                 thread.run(work, || clock.now().since(start)).await
             });

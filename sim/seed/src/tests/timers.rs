@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use host::Host;
 
-use super::{Reports, collect_reports};
+use super::{NodeReports, run_and_collect_reports};
 
 /// Returns how late each of 30 sleeps of 10 ms ended, in whole milliseconds.
-fn late_ms(constants: &str) -> Vec<u128> {
-    let node = |host: Host, results: Reports<u128>| async move {
+fn sleep_lateness_ms(constants: &str) -> Vec<u128> {
+    let node = |host: Host, results: NodeReports<u128>| async move {
         let clock = host.clock();
         for _ in 0..30 {
             let deadline = clock.now() + Duration::from_millis(10);
@@ -17,16 +17,16 @@ fn late_ms(constants: &str) -> Vec<u128> {
         }
         std::future::pending().await
     };
-    collect_reports(("1s", 1, 1, constants), node)
+    run_and_collect_reports(("1s", 1, 1, constants), node)
 }
 
 #[test]
 fn timer_lateness_is_sampled_from_the_profile() {
-    assert_eq!(late_ms(""), [0; 30]);
+    assert_eq!(sleep_lateness_ms(""), [0; 30]);
     let constants = "[timer_lateness]\nvalue = \"2100us..4900us\"\nabout = \"a\"\norigin = \
                 \"o\"\nfitted_on = []\n";
-    let mut lateness = late_ms(constants);
-    assert_eq!(lateness, late_ms(constants));
+    let mut lateness = sleep_lateness_ms(constants);
+    assert_eq!(lateness, sleep_lateness_ms(constants));
     lateness.sort_unstable();
     lateness.dedup();
     assert_eq!(lateness, [2, 3, 4]);
@@ -34,7 +34,7 @@ fn timer_lateness_is_sampled_from_the_profile() {
 
 #[test]
 fn wake_up_latency_applies_only_to_other_threads() {
-    let node = |host: Host, results: Reports<u128>| async move {
+    let node = |host: Host, results: NodeReports<u128>| async move {
         for thread in ["main", "other"] {
             let deadline = host.clock().now() + Duration::from_millis(10);
             host.clock().sleep_until(deadline).await;
@@ -48,6 +48,6 @@ fn wake_up_latency_applies_only_to_other_threads() {
         std::future::pending().await
     };
     let slow = "[thread_wake]\nvalue = \"2100us..2900us\"\nabout = \"a\"\norigin = \"o\"\nfitted_on = []\n";
-    assert_eq!(collect_reports(("1s", 1, 1, slow), node), [0, 2]);
-    assert_eq!(collect_reports(("1s", 1, 1, ""), node), [0, 0]);
+    assert_eq!(run_and_collect_reports(("1s", 1, 1, slow), node), [0, 2]);
+    assert_eq!(run_and_collect_reports(("1s", 1, 1, ""), node), [0, 0]);
 }

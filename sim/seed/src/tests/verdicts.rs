@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use host::{Class as Traffic, OpenMode, Work};
+use host::{IoClass as Traffic, OpenMode, Work};
 
-use super::{outcome, registry, scenario};
-use crate::check::{Check, Conclusion, EventFilter, Fact, Finding, LivenessStatus, View};
+use super::{parse_scenario, registry_with_node, run_scenario_text};
+use crate::check::{
+    Check, CheckView, Conclusion, EventFilter, Finding, LivenessStatus, ObservedEvent,
+};
 use crate::event::KernelEvent;
 use crate::history::Trace;
-use crate::outcome::{Class, Verdict};
-use crate::registry::{CheckDefinition, MakeCheck, Property, Registry};
+use crate::outcome::{FailureClass, Verdict};
+use crate::registry::{CheckDefinition, MakeCheck, PropertyKind, Registry};
 use crate::run::{Options, leak, run};
 
 const BASE_SCENARIO: &str = "duration = \"5s\"\nsettle = \"1s\"\n[cluster]\nnode = \"subject\"\nhosts = 3\n\
@@ -28,8 +30,8 @@ fn self_waking_task_is_a_livelock() {
         });
         std::future::pending().await
     };
-    let outcome = outcome(registry(node), BASE_SCENARIO, 0);
-    assert_eq!(outcome.class, Some(Class::Livelock), "{:?}", outcome.violations);
+    let outcome = run_scenario_text(registry_with_node(node), BASE_SCENARIO, 0);
+    assert_eq!(outcome.class, Some(FailureClass::Livelock), "{:?}", outcome.violations);
     assert!(outcome.violations[0].text.contains("`spinner`"), "{:?}", outcome.violations);
     assert_eq!(outcome.exit_code(), 7);
 }
@@ -40,8 +42,8 @@ fn deadlock_names_the_blocked_tasks() {
         let listener = host.net().listen(&format!("{}:1", host.name()).as_str().into()).await?;
         listener.accept().await.map(drop)
     };
-    let outcome = outcome(registry(node), BASE_SCENARIO, 0);
-    assert_eq!(outcome.class, Some(Class::Deadlock), "{:?}", outcome.violations);
+    let outcome = run_scenario_text(registry_with_node(node), BASE_SCENARIO, 0);
+    assert_eq!(outcome.class, Some(FailureClass::Deadlock), "{:?}", outcome.violations);
     let text = &outcome.violations[0].text;
     assert!(text.contains("n2/main waits for an incoming connection"), "{text}");
 }
@@ -50,7 +52,7 @@ fn deadlock_names_the_blocked_tasks() {
 fn many_short_sleeps_all_complete() {
     let slept = Arc::new(AtomicU64::new(0));
     let count = slept.clone();
-    let registry = leak(registry(move |host: host::Host, _| {
+    let registry = leak(registry_with_node(move |host: host::Host, _| {
         let count = count.clone();
         async move {
             // Wait until the clients have started.
@@ -62,7 +64,7 @@ fn many_short_sleeps_all_complete() {
             std::future::pending().await
         }
     }));
-    let scenario = scenario(registry, &BASE_SCENARIO.replace("hosts = 3", "hosts = 1"));
+    let scenario = parse_scenario(registry, &BASE_SCENARIO.replace("hosts = 3", "hosts = 1"));
     for seed in 0..10 {
         run(&scenario, registry, &Options::seed(seed)).unwrap();
         assert_eq!(slept.swap(0, Relaxed), 1_000, "seed {seed}");
@@ -84,8 +86,8 @@ fn node_panic_fails_the_run_even_if_drop_panics() {
         assert!(host.name() != "n2", "n2 has had enough");
         std::future::pending().await
     };
-    let outcome = outcome(registry(node), BASE_SCENARIO, 0);
-    assert_eq!((outcome.class, outcome.exit_code()), (Some(Class::Panic), 3));
+    let outcome = run_scenario_text(registry_with_node(node), BASE_SCENARIO, 0);
+    assert_eq!((outcome.class, outcome.exit_code()), (Some(FailureClass::Panic), 3));
     assert!(outcome.violations[0].text.contains("n2 has had enough"), "{:?}", outcome.violations);
 }
 
@@ -98,8 +100,8 @@ fn memory_limit_fails_the_run() {
         }
     };
     let text = format!("{BASE_SCENARIO}[limits]\nmemory = \"64MiB\"\n");
-    let outcome = outcome(registry(node), &text, 0);
-    assert_eq!((outcome.class, outcome.exit_code()), (Some(Class::Memory), 8));
+    let outcome = run_scenario_text(registry_with_node(node), &text, 0);
+    assert_eq!((outcome.class, outcome.exit_code()), (Some(FailureClass::Memory), 8));
 }
 
 #[test]
@@ -110,38 +112,41 @@ fn poll_limit_fails_the_run() {
         }
     };
     let text = format!("{BASE_SCENARIO}[limits]\npolls = 10000\n");
-    let outcome = outcome(registry(node), &text, 0);
-    assert_eq!((outcome.class, outcome.exit_code()), (Some(Class::Time), 8));
+    let outcome = run_scenario_text(registry_with_node(node), &text, 0);
+    assert_eq!((outcome.class, outcome.exit_code()), (Some(FailureClass::Time), 8));
 }
 
 #[test]
 fn a_run_without_acknowledgements_is_vacuous() {
     let node = |_, _| std::future::pending();
     let text = BASE_SCENARIO.replace("waits", "idle") + "[check]\nmin_acks = 2\n";
-    let outcome = outcome(registry(node), &text, 0);
+    let outcome = run_scenario_text(registry_with_node(node), &text, 0);
     assert_eq!((outcome.verdict, outcome.exit_code()), (Verdict::Vacuous, 6));
 }
 
 /// Returns a registry with the given checks and one node that does nothing.
-fn registry_with_checks(checks: &[(&'static str, Property, MakeCheck)]) -> Registry {
-    let name = |(name, property, make): &(&'static str, Property, MakeCheck)| CheckDefinition {
+fn registry_with_checks(checks: &[(&'static str, PropertyKind, MakeCheck)]) -> Registry {
+    let name = |(name, property, make): &(&'static str, PropertyKind, MakeCheck)| CheckDefinition {
         word: name,
         about: "For tests.",
         claim: *property,
         make: *make,
     };
     let checks = checks.iter().map(name).collect();
-    Registry { checks, ..registry(|_, _| std::future::pending()) }
+    Registry { checks, ..registry_with_node(|_, _| std::future::pending()) }
 }
 
 #[test]
 fn undecided_check_gives_unknown_not_fail() {
-    let registry = leak(registry_with_checks(&[("doubts", Property::Always, |_| {
-        Ok(Box::new(StubCheck { undecided: "there is too much of it", ..StubCheck::default() }))
+    let registry = leak(registry_with_checks(&[("doubts", PropertyKind::Always, |_| {
+        Ok(Box::new(StubCheck {
+            undecided_reason: "there is too much of it",
+            ..StubCheck::default()
+        }))
     })]));
     let text =
         BASE_SCENARIO.replace("waits", "idle") + "[check]\nalways = [\"doubts\"]\nmin_acks = 0\n";
-    let scenario = scenario(registry, &text);
+    let scenario = parse_scenario(registry, &text);
     let outcome = run(&scenario, registry, &Options::seed(0)).unwrap();
     assert_eq!((outcome.verdict, outcome.class, outcome.exit_code()), (Verdict::Unknown, None, 6));
     assert!(outcome.violations.is_empty(), "{:?}", outcome.violations);
@@ -152,21 +157,21 @@ fn undecided_check_gives_unknown_not_fail() {
 }
 
 /// Computes a check's result at the start of the read-back phase.
-type ReadBackFn = fn(&View<'_>) -> Result<(), Finding>;
+type ReadBackCheckFn = fn(&CheckView<'_>) -> Result<(), Finding>;
 
 /// A check with preset results. By default it passes.
 #[derive(Default)]
 struct StubCheck {
     /// If set, the check uses the read-back phase and returns this function's result.
-    on_read_back: Option<ReadBackFn>,
+    on_read_back: Option<ReadBackCheckFn>,
     /// The check's liveness condition never holds.
-    never_holds: bool,
-    recovered: Option<bool>,
-    undecided: &'static str,
+    liveness_never_holds: bool,
+    cluster_recovered: Option<bool>,
+    undecided_reason: &'static str,
 }
 
 impl Check for StubCheck {
-    fn observe(&mut self, event: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, event: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match (event.get(), self.on_read_back) {
             (Some(KernelEvent::Phase { name: "read_back_begins" }), Some(on_read_back)) => {
                 on_read_back(view)
@@ -175,23 +180,23 @@ impl Check for StubCheck {
         }
     }
 
-    fn conclude(&mut self, _: &View<'_>) -> Conclusion {
-        match self.undecided {
+    fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
+        match self.undecided_reason {
             "" => Conclusion::Holds,
             why => Conclusion::Undecided(why.to_string()),
         }
     }
 
-    fn standing(&self, _: &View<'_>) -> LivenessStatus {
-        if self.never_holds {
+    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
+        if self.liveness_never_holds {
             LivenessStatus::Awaits("better times".into())
         } else {
             LivenessStatus::Holds
         }
     }
 
-    fn is_back(&self, _: &View<'_>) -> Option<bool> {
-        self.recovered
+    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
+        self.cluster_recovered
     }
 
     fn reads_back(&self) -> bool {
@@ -202,19 +207,19 @@ impl Check for StubCheck {
 /// Returns a check whose liveness condition never holds. `recovered` is the check's report on
 /// whether the cluster has recovered.
 fn never_holding_check(recovered: Option<bool>) -> StubCheck {
-    StubCheck { never_holds: true, recovered, ..StubCheck::default() }
+    StubCheck { liveness_never_holds: true, cluster_recovered: recovered, ..StubCheck::default() }
 }
 
 /// A liveness check that fails first, and a safety check that then finds acknowledged data lost.
-const FAILING_CHECKS: [(&str, Property, MakeCheck); 2] = [
-    ("kept", Property::Always, |_| {
-        let gone = |view: &View<'_>| {
-            assert!(view.overdue(), "the liveness check should have failed first");
-            Err(Finding::at(0, "it is gone"))
+const FAILING_CHECKS: [(&str, PropertyKind, MakeCheck); 2] = [
+    ("kept", PropertyKind::Always, |_| {
+        let gone = |view: &CheckView<'_>| {
+            assert!(view.is_recovery_overdue(), "the liveness check should have failed first");
+            Err(Finding::on_host(0, "it is gone"))
         };
         Ok(Box::new(StubCheck { on_read_back: Some(gone), ..StubCheck::default() }))
     }),
-    ("soon", Property::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
+    ("soon", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
 ];
 
 #[test]
@@ -223,13 +228,13 @@ fn safety_violation_outranks_liveness_violation() {
     let both = text.clone() + "always = [\"kept\"]\n";
     let registry = leak(registry_with_checks(&FAILING_CHECKS));
     let run_of = |text: &str| {
-        let scenario = scenario(registry, text);
+        let scenario = parse_scenario(registry, text);
         run(&scenario, registry, &Options::seed(3)).unwrap()
     };
     let late = run_of(&text);
-    assert_eq!((late.class, late.exit_code()), (Some(Class::Liveness), 2));
+    assert_eq!((late.class, late.exit_code()), (Some(FailureClass::Liveness), 2));
     let lost = run_of(&both);
-    assert_eq!((lost.class, lost.exit_code()), (Some(Class::Safety), 1));
+    assert_eq!((lost.class, lost.exit_code()), (Some(FailureClass::Safety), 1));
     let found: Vec<&str> = lost.violations.iter().map(|v| v.check.as_str()).collect();
     assert_eq!(
         found,
@@ -243,24 +248,24 @@ fn safety_violation_outranks_liveness_violation() {
 #[test]
 fn liveness_violation_does_not_hide_data_loss_after_recovery() {
     let registry = leak(registry_with_checks(&[
-        ("kept", Property::Always, |_| {
+        ("kept", PropertyKind::Always, |_| {
             // Unreadable data counts as lost only if the cluster has recovered.
-            let lost = |view: &View<'_>| match view.overdue() {
+            let lost = |view: &CheckView<'_>| match view.is_recovery_overdue() {
                 true => Ok(()),
-                false => Err(Finding::at(0, "it cannot be read")),
+                false => Err(Finding::on_host(0, "it cannot be read")),
             };
             Ok(Box::new(StubCheck { on_read_back: Some(lost), ..StubCheck::default() }))
         }),
-        ("soon", Property::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
-        ("back", Property::Eventually, |_| Ok(Box::new(never_holding_check(Some(true))))),
-        ("away", Property::Eventually, |_| Ok(Box::new(never_holding_check(Some(false))))),
+        ("soon", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
+        ("back", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(Some(true))))),
+        ("away", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(Some(false))))),
     ]));
     let class = |liveness_check: &str, expected: bool| {
         let checks = format!("[check]\nalways = [\"kept\"]\neventually = [\"{liveness_check}\"]\n");
         let shows = format!("[shows]\nsymptoms = [\"violates({liveness_check})\"]\n");
         let text =
             BASE_SCENARIO.replace("waits", "idle") + &checks + if expected { &shows } else { "" };
-        let outcome = run(&scenario(registry, &text), registry, &Options::seed(3)).unwrap();
+        let outcome = run(&parse_scenario(registry, &text), registry, &Options::seed(3)).unwrap();
         assert!(
             outcome.violations.iter().any(|v| v.check == liveness_check),
             "{:?}",
@@ -268,25 +273,33 @@ fn liveness_violation_does_not_hide_data_loss_after_recovery() {
         );
         outcome.class
     };
-    assert_eq!(class("back", false), Some(Class::Safety), "the cluster recovered, although late");
-    assert_eq!(class("back", true), Some(Class::Safety));
+    assert_eq!(
+        class("back", false),
+        Some(FailureClass::Safety),
+        "the cluster recovered, although late"
+    );
+    assert_eq!(class("back", true), Some(FailureClass::Safety));
     assert_eq!(
         class("soon", true),
-        Some(Class::Safety),
+        Some(FailureClass::Safety),
         "an expected symptom should not excuse data loss"
     );
-    assert_eq!(class("soon", false), Some(Class::Liveness));
-    assert_eq!(class("away", false), Some(Class::Liveness));
+    assert_eq!(class("soon", false), Some(FailureClass::Liveness));
+    assert_eq!(class("away", false), Some(FailureClass::Liveness));
     assert_eq!(class("away", true), None, "the failure to recover is an expected symptom");
 }
 
 #[test]
 fn scenario_without_checks_uses_the_nodes_default_checks() {
     let registry = registry_with_checks(&FAILING_CHECKS);
-    let nodes = registry.nodes.into_iter().map(|node| node.promising(&["soon", "kept"])).collect();
+    let nodes = registry
+        .nodes
+        .into_iter()
+        .map(|node| node.with_default_checks(&["soon", "kept"]))
+        .collect();
     let registry = leak(Registry { nodes, ..registry });
     let listed = |check: &str| {
-        let scenario = scenario(registry, &format!("{BASE_SCENARIO}{check}"));
+        let scenario = parse_scenario(registry, &format!("{BASE_SCENARIO}{check}"));
         let check_settings = scenario.effective.iter().filter(|e| e.key.starts_with("check."));
         let from_node = check_settings.filter(|e| e.origin == "default of subject").count();
         (scenario.checks.iter().map(|c| c.word.clone()).collect::<Vec<_>>(), from_node)
@@ -307,7 +320,11 @@ fn check_receives_only_the_events_it_subscribes_to() {
             self.0
         }
 
-        fn observe(&mut self, observed: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+        fn observe(
+            &mut self,
+            observed: &ObservedEvent<'_>,
+            _: &CheckView<'_>,
+        ) -> Result<(), Finding> {
             let kernel = observed.get::<KernelEvent>().is_some();
             assert!(kernel || self.0 == EventFilter::Everything, "{:?}", observed.event);
             self.1 += 1;
@@ -318,20 +335,25 @@ fn check_receives_only_the_events_it_subscribes_to() {
             self.1
         }
     }
-    const KERNEL: EventFilter = EventFilter::Only(&[std::any::TypeId::of::<KernelEvent>()]);
+    const KERNEL_EVENTS_ONLY: EventFilter =
+        EventFilter::Only(&[std::any::TypeId::of::<KernelEvent>()]);
     let registry = registry_with_checks(&[
-        ("all", Property::Sometimes, |_| Ok(Box::new(EventCounter(EventFilter::Everything, 0)))),
-        ("kernels", Property::Sometimes, |_| Ok(Box::new(EventCounter(KERNEL, 0)))),
-        ("nothing", Property::Sometimes, |_| Ok(Box::new(EventCounter(EventFilter::Only(&[]), 0)))),
+        ("all", PropertyKind::Sometimes, |_| {
+            Ok(Box::new(EventCounter(EventFilter::Everything, 0)))
+        }),
+        ("kernels", PropertyKind::Sometimes, |_| Ok(Box::new(EventCounter(KERNEL_EVENTS_ONLY, 0)))),
+        ("nothing", PropertyKind::Sometimes, |_| {
+            Ok(Box::new(EventCounter(EventFilter::Only(&[]), 0)))
+        }),
     ]);
     let node = |host: host::Host, _: host::Members| async move {
-        host.emit(Said::Once);
+        host.emit(TestNodeEvent::Started);
         std::future::pending().await
     };
-    let nodes = super::registry(node).nodes;
+    let nodes = super::registry_with_node(node).nodes;
     let text = BASE_SCENARIO.replace("waits", "idle")
         + "[check]\nsometimes = [\"all\", \"kernels\", \"nothing\"]\nmin_acks = 0\n";
-    let outcome = outcome(Registry { nodes, ..registry }, &text, 0);
+    let outcome = run_scenario_text(Registry { nodes, ..registry }, &text, 0);
     let counts: Vec<u64> = outcome.sometimes.iter().map(|(_, count)| *count).collect();
     let [all, kernels, nothing] = counts[..] else { panic!("{counts:?}") };
     assert!(kernels > 3, "expected three boots and the phase events, got {kernels}");
@@ -344,9 +366,9 @@ fn check_receives_only_the_events_it_subscribes_to() {
 
 host::events! {
     /// Events of the test node.
-    pub enum Said: "subject" {
+    pub enum TestNodeEvent: "subject" {
         /// Emitted once by each node.
-        Once = "said" => Detail, "said";
+        Started = "said" => Detail, "said";
     }
 }
 
@@ -371,7 +393,8 @@ async fn busy_node(host: host::Host, members: host::Members) -> std::io::Result<
     loop {
         let to = &members.all[rng.below(members.all.len() as u64) as usize];
         let timeout = Duration::from_millis(50);
-        if let Ok(conn) = host.net().dial(&to.peer_addr, timeout, host::Style::Stream).await {
+        if let Ok(conn) = host.net().dial(&to.peer_addr, timeout, host::DeliveryMode::Stream).await
+        {
             let (mut tx, _rx) = conn.split();
             for n in 0..rng.below(5) {
                 tx.send(Traffic("x"), vec![n as u8; 100].into()).await?;
@@ -385,8 +408,8 @@ async fn busy_node(host: host::Host, members: host::Members) -> std::io::Result<
 
 #[test]
 fn seed_gives_the_same_digest_on_any_thread() {
-    let registry = leak(registry(busy_node));
-    let scenario = scenario(registry, BASE_SCENARIO);
+    let registry = leak(registry_with_node(busy_node));
+    let scenario = parse_scenario(registry, BASE_SCENARIO);
     let digest = |seed, weave, perturbed| {
         let options = Options { weave, perturbed, other_wall: perturbed, ..Options::seed(seed) };
         let outcome = run(&scenario, registry, &options).unwrap();
@@ -421,9 +444,9 @@ fn workload_continues_only_for_the_recovery_period() {
         let text = BASE_SCENARIO
             .replace("waits", workload)
             .replace("duration", &format!("{recovery}duration"));
-        let registry = leak(registry(node));
+        let registry = leak(registry_with_node(node));
         let options = Options { trace: Trace::Full, ..Options::seed(1) };
-        let outcome = run(&scenario(registry, &text), registry, &options).unwrap();
+        let outcome = run(&parse_scenario(registry, &text), registry, &options).unwrap();
         let phases = outcome.trace.iter().filter(|line| line.source == "phase");
         phases.map(|line| (line.word, line.at / 1_000_000)).collect::<Vec<_>>()
     };

@@ -5,18 +5,18 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use host::{Class, File, Host, OpenMode};
+use host::{File, Host, IoClass, OpenMode};
 
-use super::{collect_reports, reboot, with_world};
+use super::{reboot, run_and_collect_reports, with_world};
 
 /// The run's duration, host count, seed and profile constants.
-const RUN: (&str, u64, u64, &str) = ("20s", 1, 0, "");
-const WAL: Class = Class("wal");
-const BYTES: usize = 20_000_000;
+const RUN_SETTINGS: (&str, u64, u64, &str) = ("20s", 1, 0, "");
+const WAL_CLASS: IoClass = IoClass("wal");
+const FILE_BYTES: usize = 20_000_000;
 
 async fn write_file(host: &Host, name: &str, bytes: usize) -> std::io::Result<File> {
     let file = host.disk().open(name, OpenMode::CreateIfMissing).await?;
-    file.append(WAL, vec![0; bytes].into()).await?;
+    file.append(WAL_CLASS, vec![0; bytes].into()).await?;
     Ok(file)
 }
 
@@ -27,14 +27,15 @@ fn time_concurrent_fsyncs(
     bytes: usize,
     constants: &str,
 ) -> Duration {
-    let elapsed =
-        collect_reports((RUN.0, RUN.1, RUN.2, constants), move |host: Host, results| async move {
+    let elapsed = run_and_collect_reports(
+        (RUN_SETTINGS.0, RUN_SETTINGS.1, RUN_SETTINGS.2, constants),
+        move |host: Host, results| async move {
             let files =
                 [write_file(&host, first, bytes).await?, write_file(&host, second, bytes).await?];
             let begun = host.clock().now();
             let syncs = files.map(|file| {
                 host.thread("main").spawn("sync", async move {
-                    file.sync(WAL).await.expect("fsync should succeed");
+                    file.sync(WAL_CLASS).await.expect("fsync should succeed");
                 })
             });
             for sync in syncs {
@@ -42,7 +43,8 @@ fn time_concurrent_fsyncs(
             }
             results.lock().unwrap().push(host.clock().now().since(begun));
             std::future::pending().await
-        });
+        },
+    );
     elapsed[0]
 }
 
@@ -63,10 +65,10 @@ fn files_on_different_lanes_are_fsynced_concurrently() {
 
 #[test]
 fn devices_do_not_wait_for_each_other() {
-    let same = time_concurrent_fsyncs(["wal", "index"], BYTES, "");
-    let separate = time_concurrent_fsyncs(["wal", "volumes/index/segment"], BYTES, "");
+    let same = time_concurrent_fsyncs(["wal", "index"], FILE_BYTES, "");
+    let separate = time_concurrent_fsyncs(["wal", "volumes/index/segment"], FILE_BYTES, "");
     let same_extra =
-        time_concurrent_fsyncs(["volumes/index/segment", "volumes/index/other"], BYTES, "");
+        time_concurrent_fsyncs(["volumes/index/segment", "volumes/index/other"], FILE_BYTES, "");
     assert!(separate < same.mul_f64(0.6), "{separate:?} on two devices, {same:?} on one");
     assert!(
         same_extra > same.mul_f64(0.8),
@@ -76,18 +78,18 @@ fn devices_do_not_wait_for_each_other() {
 
 #[test]
 fn fsync_on_an_additional_device_ends_with_its_boot() {
-    let boots = collect_reports(RUN, |host: Host, results| async move {
+    let boots = run_and_collect_reports(RUN_SETTINGS, |host: Host, results| async move {
         let names = host.disk().list("volumes/").await?;
         results.lock().unwrap().push(names.len());
-        let file = write_file(&host, "volumes/index/segment", BYTES).await?;
+        let file = write_file(&host, "volumes/index/segment", FILE_BYTES).await?;
         if names.is_empty() {
             host.thread("main").spawn("sync", async move {
-                let _ = file.sync(WAL).await;
+                let _ = file.sync(WAL_CLASS).await;
             });
             host.clock().sleep(Duration::from_millis(1)).await;
             with_world(|world| reboot(world, 0));
         } else {
-            file.sync(WAL).await?;
+            file.sync(WAL_CLASS).await?;
             results.lock().unwrap().push(99);
         }
         std::future::pending().await
@@ -97,7 +99,7 @@ fn fsync_on_an_additional_device_ends_with_its_boot() {
 
 #[test]
 fn rename_across_devices_fails() {
-    let kinds = collect_reports(RUN, |host: Host, results| async move {
+    let kinds = run_and_collect_reports(RUN_SETTINGS, |host: Host, results| async move {
         let disk = host.disk();
         drop(disk.open("volumes/a/x", OpenMode::Fresh).await?);
         for to in ["x", "volumes/b/x", "volumes/a/y"] {

@@ -9,7 +9,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 use host::unit::nanos;
 use host::{Mono, Wall};
 
@@ -18,40 +18,41 @@ use super::observation::with_timer_cause;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
-use crate::draw::Jitter;
+use crate::draw::JitterStream;
 use crate::model::clock::HostClock;
-use crate::model::overlaps::Overlaps;
+use crate::model::overlaps::ActiveFaultValues;
 
 /// The clocks of all hosts, by index.
 #[derive(Default)]
 pub(crate) struct Clocks {
-    hosts: Vec<Clock>,
+    by_host: Vec<Clock>,
     /// True wall time at virtual time 0.
     wall_base_ns: u64,
 }
 
 impl Clocks {
     pub(super) fn new(env: &Env, wall_base_ns: u64) -> Clocks {
-        let hosts = (0..env.hosts.len()).map(|host| Clock::new(env, host, wall_base_ns)).collect();
-        Clocks { hosts, wall_base_ns }
+        let by_host =
+            (0..env.hosts.len()).map(|host| Clock::new(env, host, wall_base_ns)).collect();
+        Clocks { by_host, wall_base_ns }
     }
 
     /// Returns how far the host's wall clock is ahead of true time.
     pub(super) fn wall_error_ns(&self, now: Time, host: usize) -> i64 {
-        self.hosts[host].model.wall(now).0 as i64 - (self.wall_base_ns + now) as i64
+        self.by_host[host].model.wall(now).0 as i64 - (self.wall_base_ns + now) as i64
     }
 
     /// Completes a sleep, unless it has ended already or its clock has been slowed since the timer
     /// was set.
     pub(super) fn on_timer(&self, env: &mut Env, ticket: Ticket) {
-        let Some((host, until)) = env.scheduler.sleeper(ticket) else { return };
-        if !self.hosts[host].has_expired(env.now(), until) {
+        let Some((host, until)) = env.scheduler.pending_sleep(ticket) else { return };
+        if !self.by_host[host].timer_has_expired(env.now(), until) {
             return;
         }
-        if env.observation.is_on() {
-            with_timer_cause(host, || env.scheduler.complete(ticket, Ok(Done::Unit)));
+        if env.observer.is_enabled() {
+            with_timer_cause(host, || env.scheduler.complete_request(ticket, Ok(OpOutput::Unit)));
         } else {
-            env.scheduler.complete(ticket, Ok(Done::Unit));
+            env.scheduler.complete_request(ticket, Ok(OpOutput::Unit));
         }
     }
 }
@@ -60,13 +61,13 @@ impl Index<usize> for Clocks {
     type Output = Clock;
 
     fn index(&self, host: usize) -> &Clock {
-        &self.hosts[host]
+        &self.by_host[host]
     }
 }
 
 impl IndexMut<usize> for Clocks {
     fn index_mut(&mut self, host: usize) -> &mut Clock {
-        &mut self.hosts[host]
+        &mut self.by_host[host]
     }
 }
 
@@ -77,27 +78,27 @@ pub(crate) struct Clock {
     model: HostClock,
     /// The drift without any fault.
     base_drift_ppm: i64,
-    drifts_ppm: Overlaps<i64>,
+    drifts_ppm: ActiveFaultValues<i64>,
     /// Steps of the wall clock.
-    steps_ns: Overlaps<i64>,
-    stops: Overlaps<()>,
+    wall_steps_ns: ActiveFaultValues<i64>,
+    stop_faults: ActiveFaultValues<()>,
     /// Faults that suspend the host. Its timers stop while its clocks keep running.
-    suspends: Overlaps<()>,
-    resolutions_ns: Overlaps<u64>,
+    suspend_faults: ActiveFaultValues<()>,
+    resolutions_ns: ActiveFaultValues<u64>,
     /// The monotonic clock's reading when it became coarse. Later readings are never lower.
-    floor: Mono,
+    mono_floor: Mono,
     /// Upper bounds of the delay that faults add to timers.
-    timer_delays_ns: Overlaps<u64>,
-    delay_jitter: Jitter,
+    timer_delays_ns: ActiveFaultValues<u64>,
+    fault_delay_jitter: JitterStream,
     /// Samples the lateness that the profile adds to every timer.
-    lateness_jitter: Jitter,
+    lateness_jitter: JitterStream,
 }
 
 /// Readings and timers.
 impl Clock {
     fn new(env: &Env, host: usize, wall_base_ns: u64) -> Clock {
         let hardware = &env.profile.hardware;
-        let mut rng = env.draws.stream("clock", env.hosts.identity(host), 0);
+        let mut rng = env.draws.stream("clock", env.hosts.rng_key(host), 0);
         let origin = rng.between(1, 3_600) * 1_000_000_000;
         let mut sample_signed = |max: u64| rng.between(0, 2 * max) as i64 - max as i64;
         let mut model =
@@ -113,56 +114,57 @@ impl Clock {
 
     /// The monotonic clock as the node reads it.
     pub fn read_mono(&self, env: &mut Env) -> Mono {
-        self.count_use(env);
+        self.count_rate_fault_effect(env);
         env.faults.count_effect(self.resolutions_ns.latest());
         self.round_down(self.model.mono(env.now()))
     }
 
     /// The monotonic clock as the node reads it, excluding the time that the host was suspended.
-    pub fn read_awake(&self, env: &mut Env) -> Mono {
+    pub fn read_awake_time(&self, env: &mut Env) -> Mono {
         let mono = self.read_mono(env);
-        self.to_awake(env.now(), mono)
+        self.mono_to_awake(env.now(), mono)
     }
 
     /// The wall clock as the node reads it.
     pub fn read_wall(&self, env: &mut Env) -> Wall {
-        self.count_use(env);
-        let is_stepped = |_: &usize| self.steps_ns.all().sum::<i64>() != 0;
-        env.faults.count_effect(self.steps_ns.latest().filter(is_stepped));
+        self.count_rate_fault_effect(env);
+        let is_stepped = |_: &usize| self.wall_steps_ns.all().sum::<i64>() != 0;
+        env.faults.count_effect(self.wall_steps_ns.latest().filter(is_stepped));
         let resolution = self.resolution_ns();
         Wall(self.model.wall(env.now()).0 / resolution * resolution)
     }
 
     /// Returns the virtual time at which the node first reads `mono` or more, if the clock keeps
     /// its current rate.
-    pub fn true_time(&self, mono: Mono) -> Time {
+    pub fn virtual_time_at(&self, mono: Mono) -> Time {
         self.model.true_time(self.round_up(mono))
     }
 
     /// Submits a request that completes when the monotonic clock reaches `until`.
     pub fn submit_sleep(&mut self, env: &mut Env, until: Mono) -> Ticket {
         let now = env.now();
-        let until = self.to_awake(now, until);
-        let ticket = env.scheduler.request(self.host, WaitReason::Sleep(until));
-        self.count_use(env);
-        let at = self.add_lateness(env, self.expiry(now, until).max(now));
+        let until = self.mono_to_awake(now, until);
+        let ticket = env.scheduler.open_request(self.host, WaitReason::Sleep(until));
+        self.count_rate_fault_effect(env);
+        let at = self.add_timer_lateness(env, self.timer_expiry(now, until).max(now));
         env.scheduler.schedule(at, ScheduledEvent::Timer(ticket));
         ticket
     }
 
     /// Returns the delivery time of a timer that expires at `at`. Takes no random sample if neither
     /// the profile nor a fault delays timers.
-    pub fn add_lateness(&mut self, env: &mut Env, mut at: Time) -> Time {
+    pub fn add_timer_lateness(&mut self, env: &mut Env, mut at: Time) -> Time {
         let now = env.now();
-        let key = env.hosts.identity(self.host);
+        let key = env.hosts.rng_key(self.host);
         let lateness = &env.profile.hardware.timer_lateness;
         if !lateness.is_zero() {
-            let sample = self.lateness_jitter.draw(&env.draws, "lateness", key, now);
-            at = at.saturating_add(lateness.at(sample));
+            let sample = self.lateness_jitter.sample(&env.draws, "lateness", key, now);
+            at = at.saturating_add(lateness.sample_ns(sample));
         }
         let Some(plan_entry) = self.timer_delays_ns.latest() else { return at };
         let max = self.timer_delays_ns.all().max().unwrap_or(0);
-        let delay = self.delay_jitter.draw(&env.draws, "timer", key, now) % max.saturating_add(1);
+        let delay =
+            self.fault_delay_jitter.sample(&env.draws, "timer", key, now) % max.saturating_add(1);
         env.faults.add_effects(plan_entry, u64::from(delay > 0));
         at.saturating_add(delay)
     }
@@ -176,7 +178,7 @@ impl Clock {
         if self.resolutions_ns.is_empty() {
             return mono;
         }
-        Mono(mono.0 / self.resolution_ns() * self.resolution_ns()).max(self.floor)
+        Mono(mono.0 / self.resolution_ns() * self.resolution_ns()).max(self.mono_floor)
     }
 
     /// Returns the full-resolution monotonic time at which the node first reads `until` or more.
@@ -184,128 +186,132 @@ impl Clock {
         if self.resolutions_ns.is_empty() || until == Mono::NEVER {
             return until;
         }
-        if until <= self.floor {
+        if until <= self.mono_floor {
             return Mono(0);
         }
         Mono(until.0.div_ceil(self.resolution_ns()).saturating_mul(self.resolution_ns()))
     }
 
     /// Converts a monotonic time to the timer clock, which stops while the host is suspended.
-    fn to_awake(&self, now: Time, mono: Mono) -> Mono {
+    fn mono_to_awake(&self, now: Time, mono: Mono) -> Mono {
         match mono {
             Mono::NEVER => mono,
-            _ => Mono(mono.0.saturating_sub(self.model.slept(now))),
+            _ => Mono(mono.0.saturating_sub(self.model.total_suspended_ns(now))),
         }
     }
 
-    /// The inverse of [`Clock::to_awake`].
-    fn to_mono(&self, now: Time, awake: Mono) -> Mono {
-        Mono(awake.0.saturating_add(self.model.slept(now)))
+    /// The inverse of [`Clock::mono_to_awake`].
+    fn awake_to_mono(&self, now: Time, awake: Mono) -> Mono {
+        Mono(awake.0.saturating_add(self.model.total_suspended_ns(now)))
     }
 
     /// Returns the virtual time at which a timer expires, if the host is not suspended or resumed
     /// before then.
-    fn expiry(&self, now: Time, until: Mono) -> Time {
-        if self.model.is_asleep() { Time::MAX } else { self.true_time(self.to_mono(now, until)) }
+    fn timer_expiry(&self, now: Time, until: Mono) -> Time {
+        if self.model.is_suspended() {
+            Time::MAX
+        } else {
+            self.virtual_time_at(self.awake_to_mono(now, until))
+        }
     }
 
-    fn has_expired(&self, now: Time, until: Mono) -> bool {
-        self.round_down(self.model.mono(now)) >= self.to_mono(now, until)
+    fn timer_has_expired(&self, now: Time, until: Mono) -> bool {
+        self.round_down(self.model.mono(now)) >= self.awake_to_mono(now, until)
     }
 
     /// Counts a clock reading or a new timer as an effect of the fault that stops the clock or
     /// makes it drift.
-    fn count_use(&self, env: &mut Env) {
+    fn count_rate_fault_effect(&self, env: &mut Env) {
         let drift = || self.drifts_ppm.latest().filter(|_| self.drifts_ppm.all().sum::<i64>() != 0);
-        env.faults.count_effect(self.stops.latest().or_else(drift));
+        env.faults.count_effect(self.stop_faults.latest().or_else(drift));
     }
 
     /// Schedules a new timer for every sleep after the clock's rate has changed, and returns the
     /// number of sleeps. An old timer is ignored when it fires, because its sleep has either ended
     /// or is not yet due.
-    fn reschedule(&self, env: &mut Env) -> u64 {
+    fn reschedule_sleeps(&self, env: &mut Env) -> u64 {
         let now = env.now();
-        env.scheduler.reschedule_sleeps(self.host, |until| self.expiry(now, until))
+        env.scheduler.reschedule_sleeps(self.host, |until| self.timer_expiry(now, until))
     }
 }
 
 /// Clock faults. `plan_entry` is the index of the planned fault.
 impl Clock {
-    pub fn drift(&mut self, env: &mut Env, plan_entry: usize, ppm: i64) {
+    pub fn begin_drift(&mut self, env: &mut Env, plan_entry: usize, ppm: i64) {
         self.drifts_ppm.put(plan_entry, ppm);
         let sleeps = self.apply_drifts(env);
         env.faults.add_effects(plan_entry, if ppm == 0 { 0 } else { sleeps });
     }
 
-    pub fn undrift(&mut self, env: &mut Env, plan_entry: usize) {
+    pub fn end_drift(&mut self, env: &mut Env, plan_entry: usize) {
         self.drifts_ppm.take(plan_entry);
         self.apply_drifts(env);
     }
 
     fn apply_drifts(&mut self, env: &mut Env) -> u64 {
         self.model.set_drift(env.now(), self.base_drift_ppm + self.drifts_ppm.all().sum::<i64>());
-        self.reschedule(env)
+        self.reschedule_sleeps(env)
     }
 
-    pub fn step(&mut self, plan_entry: usize, ns: i64) {
-        self.steps_ns.put(plan_entry, ns);
+    pub fn step_wall(&mut self, plan_entry: usize, ns: i64) {
+        self.wall_steps_ns.put(plan_entry, ns);
         self.model.step_wall(ns);
     }
 
-    pub fn unstep(&mut self, plan_entry: usize) {
-        if let Some(ns) = self.steps_ns.take(plan_entry) {
+    pub fn undo_wall_step(&mut self, plan_entry: usize) {
+        if let Some(ns) = self.wall_steps_ns.take(plan_entry) {
             self.model.step_wall(-ns);
         }
     }
 
     /// Steps the wall clock by `ns`, or undoes the step if this plan entry has already applied one.
-    pub fn strobe(&mut self, plan_entry: usize, ns: i64) {
-        if self.steps_ns.has(plan_entry) {
-            self.unstep(plan_entry)
+    pub fn toggle_wall_step(&mut self, plan_entry: usize, ns: i64) {
+        if self.wall_steps_ns.has(plan_entry) {
+            self.undo_wall_step(plan_entry)
         } else {
-            self.step(plan_entry, ns)
+            self.step_wall(plan_entry, ns)
         }
     }
 
     pub fn stop(&mut self, env: &mut Env, plan_entry: usize) {
-        self.stops.put(plan_entry, ());
+        self.stop_faults.put(plan_entry, ());
         self.model.stop(env.now());
-        let sleeps = self.reschedule(env);
+        let sleeps = self.reschedule_sleeps(env);
         env.faults.add_effects(plan_entry, sleeps);
     }
 
     pub fn unstop(&mut self, env: &mut Env, plan_entry: usize) {
-        self.stops.take(plan_entry);
-        if self.stops.is_empty() {
-            self.model.go_on(env.now());
+        self.stop_faults.take(plan_entry);
+        if self.stop_faults.is_empty() {
+            self.model.restart(env.now());
         }
-        self.reschedule(env);
+        self.reschedule_sleeps(env);
     }
 
     pub fn suspend(&mut self, env: &mut Env, plan_entry: usize) {
-        self.suspends.put(plan_entry, ());
-        self.model.fall_asleep(env.now());
-        let sleeps = self.reschedule(env);
+        self.suspend_faults.put(plan_entry, ());
+        self.model.suspend(env.now());
+        let sleeps = self.reschedule_sleeps(env);
         env.faults.add_effects(plan_entry, sleeps);
     }
 
     pub fn unsuspend(&mut self, env: &mut Env, plan_entry: usize) {
-        self.suspends.take(plan_entry);
-        if self.suspends.is_empty() {
-            self.model.wake(env.now());
+        self.suspend_faults.take(plan_entry);
+        if self.suspend_faults.is_empty() {
+            self.model.resume(env.now());
         }
-        self.reschedule(env);
+        self.reschedule_sleeps(env);
     }
 
     pub fn coarsen(&mut self, env: &mut Env, plan_entry: usize, resolution_ns: u64) {
-        self.floor = self.round_down(self.model.mono(env.now()));
+        self.mono_floor = self.round_down(self.model.mono(env.now()));
         self.resolutions_ns.put(plan_entry, resolution_ns);
-        self.reschedule(env);
+        self.reschedule_sleeps(env);
     }
 
     pub fn uncoarsen(&mut self, env: &mut Env, plan_entry: usize) {
         self.resolutions_ns.take(plan_entry);
-        self.reschedule(env);
+        self.reschedule_sleeps(env);
     }
 
     pub fn delay_timers(&mut self, plan_entry: usize, max_ns: u64) {

@@ -10,29 +10,29 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 /// The maximum number of cached buffers.
-const CAPACITY: usize = 64;
+const CACHED_BUFFERS_MAX: usize = 64;
 /// Buffers with fewer bytes than this are not cached.
-const MIN_LEN: usize = 4096;
+const CACHED_BUFFER_LEN_MIN: usize = 4096;
 
 /// A cache of the most recently added buffers.
 #[derive(Default)]
 pub(super) struct DedupCache {
-    recent: VecDeque<Bytes>,
+    recent_buffers: VecDeque<Bytes>,
 }
 
 impl DedupCache {
     /// Returns a cached buffer with the same contents if there is one. Otherwise returns `bytes`.
     pub(super) fn dedup(&mut self, bytes: Bytes) -> Bytes {
-        if bytes.len() < MIN_LEN {
+        if bytes.len() < CACHED_BUFFER_LEN_MIN {
             return bytes;
         }
-        if let Some(cached) = self.recent.iter().rev().find(|cached| **cached == bytes) {
+        if let Some(cached) = self.recent_buffers.iter().rev().find(|cached| **cached == bytes) {
             return cached.clone();
         }
-        if self.recent.len() == CAPACITY {
-            self.recent.pop_front();
+        if self.recent_buffers.len() == CACHED_BUFFERS_MAX {
+            self.recent_buffers.pop_front();
         }
-        self.recent.push_back(bytes.clone());
+        self.recent_buffers.push_back(bytes.clone());
         bytes
     }
 }
@@ -45,12 +45,16 @@ mod tests {
     fn only_equal_buffers_are_deduplicated() {
         let mut cache = DedupCache::default();
         let filled = |byte: u8, len: usize| Bytes::from(vec![byte; len]);
-        let first = cache.dedup(filled(1, MIN_LEN));
-        let again = cache.dedup(filled(1, MIN_LEN));
+        let first = cache.dedup(filled(1, CACHED_BUFFER_LEN_MIN));
+        let again = cache.dedup(filled(1, CACHED_BUFFER_LEN_MIN));
         assert_eq!(first.as_ptr(), again.as_ptr());
-        assert_eq!(cache.dedup(filled(2, MIN_LEN)), filled(2, MIN_LEN));
-        assert_eq!(cache.dedup(filled(1, MIN_LEN + 1)).len(), MIN_LEN + 1);
-        (0..=CAPACITY).for_each(|i| drop(cache.dedup(filled(3, MIN_LEN + i))));
-        assert_eq!(cache.recent.len(), CAPACITY);
+        assert_eq!(cache.dedup(filled(2, CACHED_BUFFER_LEN_MIN)), filled(2, CACHED_BUFFER_LEN_MIN));
+        assert_eq!(
+            cache.dedup(filled(1, CACHED_BUFFER_LEN_MIN + 1)).len(),
+            CACHED_BUFFER_LEN_MIN + 1
+        );
+        (0..=CACHED_BUFFERS_MAX)
+            .for_each(|i| drop(cache.dedup(filled(3, CACHED_BUFFER_LEN_MIN + i))));
+        assert_eq!(cache.recent_buffers.len(), CACHED_BUFFERS_MAX);
     }
 }

@@ -4,14 +4,14 @@ use host::DigestWriter;
 
 use super::faults::{DiskEvent, Faults};
 use super::hosts::Hosts;
-use super::observation::{Observation, current_cause};
-use super::outbox::Outbox;
+use super::observation::{OptionalObserver, current_wake_cause};
+use super::outbox::KernelEventOutbox;
 use super::scheduler::Scheduler;
-use super::stats::Stats;
-use super::status::Status;
+use super::stats::RunStats;
+use super::status::TerminationStatus;
 use crate::Time;
 use crate::digest::Digest;
-use crate::draw::Draws;
+use crate::draw::RandomStreams;
 use crate::event::KernelEvent;
 use crate::observe::{Actor, RunActivity};
 use crate::profile::Profile;
@@ -20,21 +20,21 @@ use crate::profile::Profile;
 #[derive(Default)]
 pub(crate) struct Env {
     pub profile: Profile,
-    pub draws: Draws,
+    pub draws: RandomStreams,
     pub hosts: Hosts,
     pub scheduler: Scheduler,
     pub faults: Faults,
-    pub stats: Stats,
-    pub status: Status,
+    pub stats: RunStats,
+    pub status: TerminationStatus,
     pub digest: Digest,
-    pub outbox: Outbox,
-    pub observation: Observation,
+    pub event_outbox: KernelEventOutbox,
+    pub observer: OptionalObserver,
 }
 
 impl Env {
     pub fn new(
         profile: Profile,
-        draws: Draws,
+        draws: RandomStreams,
         nodes: usize,
         clients: usize,
         faults: Faults,
@@ -50,14 +50,14 @@ impl Env {
     }
 
     /// Adds an internal event to the digest.
-    pub fn note(&mut self, name: &str, a: u64, b: u64) {
+    pub fn add_to_digest(&mut self, name: &str, a: u64, b: u64) {
         let now = self.now();
         let is_recorded = self.digest.add(|buffer| {
             buffer.extend_from_slice(name.as_bytes());
             DigestWriter::new(buffer).num(now).num(a).num(b);
         });
         if is_recorded {
-            let task = self.scheduler.current().map(|id| self.scheduler.task(id));
+            let task = self.scheduler.current_task().map(|id| self.scheduler.task(id));
             let host = task.map_or("kernel", |task| self.hosts[task.host()].name());
             self.digest.record_text(now, host, format!("{name} {a} {b}"));
         }
@@ -66,26 +66,26 @@ impl Env {
     /// Reports an event to the observer, if there is one.
     #[inline]
     pub fn notify_observer<'a>(&self, make_event: impl FnOnce() -> RunActivity<'a>) {
-        self.observation.notify(self.now(), make_event);
+        self.observer.notify(self.now(), make_event);
     }
 
     /// The thread that is running on `host`, if any, and what woke it.
-    pub fn actor(&self, host: usize) -> Actor {
-        let task = self.scheduler.current().map(|id| self.scheduler.task(id));
+    pub fn current_actor(&self, host: usize) -> Actor {
+        let task = self.scheduler.current_task().map(|id| self.scheduler.task(id));
         let thread = task.filter(|task| task.host() == host).map(|task| task.thread_name());
-        Actor { host, thread, cause: current_cause(host).unwrap_or_default() }
+        Actor { host, thread, cause: current_wake_cause(host).unwrap_or_default() }
     }
 
     /// Requests a graceful shutdown of the node on `host`, on behalf of a planned fault.
     pub fn request_stop(&mut self, host: usize, plan_entry: usize) {
         if self.hosts[host].request_stop(&mut self.scheduler, plan_entry) {
-            self.outbox.push(host, KernelEvent::StopAsked);
+            self.event_outbox.push(host, KernelEvent::StopAsked);
         }
     }
 
     /// Handles the trigger event of `plan_entry` on `host`: schedules the fault `after` ns after
     /// `from`.
-    pub fn trigger(&mut self, plan_entry: usize, host: usize, from: Time, after: Time) {
+    pub fn trigger_fault(&mut self, plan_entry: usize, host: usize, from: Time, after: Time) {
         match self.faults.on_trigger(&self.draws, plan_entry, host, from, after) {
             Ok(Some((at, fire))) => self.scheduler.schedule(at, fire),
             Ok(None) => {}
@@ -95,9 +95,9 @@ impl Env {
 
     /// Reports an fsync or a rename on `host` to the triggers that wait for one.
     pub fn report_disk_event(&mut self, event: DiskEvent, host: usize) {
-        let from = self.now() + event.delay_ns();
+        let from = self.now() + event.trigger_offset_ns();
         for (plan_entry, after) in self.faults.on_disk_event(event, host, from) {
-            self.trigger(plan_entry, host, from, after);
+            self.trigger_fault(plan_entry, host, from, after);
         }
     }
 }

@@ -5,38 +5,40 @@
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut, Range};
 
-use host::arm::{Done, RetainedState, Ticket};
+use host::arm::{OpOutput, RetainedState, Ticket};
 use host::{Addr, Member, Members};
 
 use super::scheduler::{Scheduler, WaitReason};
 use crate::Time;
-use crate::model::overlaps::Overlaps;
+use crate::model::overlaps::ActiveFaultValues;
 
 /// The identity of the first client. Nodes have lower identities.
-const FIRST_CLIENT_IDENTITY: u64 = 1 << 20;
+const FIRST_CLIENT_RNG_KEY: u64 = 1 << 20;
 /// An injected error excuses a node's exit for this long.
-const ERROR_GRACE_NS: Time = 1_000_000_000;
+const INJECTED_ERROR_GRACE_NS: Time = 1_000_000_000;
 
 /// All hosts, by index.
 #[derive(Default)]
 pub(crate) struct Hosts {
     hosts: Vec<Host>,
-    nodes: usize,
-    by_name: BTreeMap<String, usize>,
+    node_count: usize,
+    index_by_name: BTreeMap<String, usize>,
     /// The number of times that the clients have been stopped.
-    client_rounds: u32,
+    client_generation: u32,
     /// Whether a process has started, ended, stopped or continued, or tasks were dropped, since the
     /// executor last checked.
-    changed: bool,
+    needs_madsim_sync: bool,
 }
 
 impl Hosts {
-    pub(super) fn new(nodes: usize, clients: usize) -> Hosts {
+    pub(super) fn new(node_count: usize, clients: usize) -> Hosts {
         let node = |n| Host { name: format!("n{n}"), powered: true, ..Host::default() };
-        let client = |n| Host { name: format!("c{n}"), boot: 1, live: true, ..node(n) };
-        let hosts: Vec<Host> = (1..=nodes).map(node).chain((1..=clients).map(client)).collect();
-        let by_name = hosts.iter().map(|host| host.name.clone()).zip(0..).collect();
-        Hosts { hosts, nodes, by_name, ..Hosts::default() }
+        let client =
+            |n| Host { name: format!("c{n}"), boot_number: 1, has_process: true, ..node(n) };
+        let hosts: Vec<Host> =
+            (1..=node_count).map(node).chain((1..=clients).map(client)).collect();
+        let index_by_name = hosts.iter().map(|host| host.name.clone()).zip(0..).collect();
+        Hosts { hosts, node_count, index_by_name, ..Hosts::default() }
     }
 
     pub fn len(&self) -> usize {
@@ -44,20 +46,20 @@ impl Hosts {
     }
 
     /// The indices of the hosts that run the node under test.
-    pub fn nodes(&self) -> Range<usize> {
-        0..self.nodes
+    pub fn node_indices(&self) -> Range<usize> {
+        0..self.node_count
     }
 
-    pub fn clients(&self) -> Range<usize> {
-        self.nodes..self.hosts.len()
+    pub fn client_indices(&self) -> Range<usize> {
+        self.node_count..self.hosts.len()
     }
 
     pub fn is_node(&self, host: usize) -> bool {
-        host < self.nodes
+        host < self.node_count
     }
 
-    pub fn find(&self, name: &str) -> Option<usize> {
-        self.by_name.get(name).copied()
+    pub fn index_of(&self, name: &str) -> Option<usize> {
+        self.index_by_name.get(name).copied()
     }
 
     pub fn names(&self) -> impl Iterator<Item = &str> {
@@ -66,16 +68,16 @@ impl Hosts {
 
     /// The key of a host's random streams. Adding a node or a client does not change the other
     /// hosts' keys.
-    pub fn identity(&self, host: usize) -> u64 {
-        match host.checked_sub(self.nodes) {
+    pub fn rng_key(&self, host: usize) -> u64 {
+        match host.checked_sub(self.node_count) {
             None => host as u64,
-            Some(client) => FIRST_CLIENT_IDENTITY + client as u64,
+            Some(client) => FIRST_CLIENT_RNG_KEY + client as u64,
         }
     }
 
     /// The key of a link's random streams.
-    pub fn link_identity(&self, (from, to): (usize, usize)) -> u64 {
-        self.identity(from) << 32 | self.identity(to)
+    pub fn link_rng_key(&self, (from, to): (usize, usize)) -> u64 {
+        self.rng_key(from) << 32 | self.rng_key(to)
     }
 
     /// Returns the cluster membership as seen from `host`.
@@ -87,38 +89,38 @@ impl Hosts {
             client_addr: Addr(format!("{name}:8000")),
         };
         let me = if self.is_node(host) { host as u64 + 1 } else { 0 };
-        Members { me, all: (1..).zip(self.names()).take(self.nodes).map(member).collect() }
+        Members { me, all: (1..).zip(self.names()).take(self.node_count).map(member).collect() }
     }
 
     /// A counter that changes when a host's madsim tasks must be killed: at a node's next boot, or
     /// when the clients are stopped.
-    pub fn generation(&self, host: usize) -> u32 {
-        if self.is_node(host) { self.hosts[host].boot } else { self.client_rounds }
+    pub fn task_generation(&self, host: usize) -> u32 {
+        if self.is_node(host) { self.hosts[host].boot_number } else { self.client_generation }
     }
 
     /// Records that the tasks of all clients have been cancelled.
-    pub fn end_client_round(&mut self) {
-        self.client_rounds += 1;
-        self.changed = true;
+    pub fn bump_client_generation(&mut self) {
+        self.client_generation += 1;
+        self.needs_madsim_sync = true;
     }
 
     /// Makes the executor synchronise madsim's nodes with the state of the hosts.
-    pub fn mark_changed(&mut self) {
-        self.changed = true;
+    pub fn request_madsim_sync(&mut self) {
+        self.needs_madsim_sync = true;
     }
 
-    /// Returns and clears the flag that [`Hosts::mark_changed`] sets.
-    pub fn take_changed(&mut self) -> bool {
-        std::mem::take(&mut self.changed)
+    /// Returns and clears the flag that [`Hosts::request_madsim_sync`] sets.
+    pub fn take_needs_madsim_sync(&mut self) -> bool {
+        std::mem::take(&mut self.needs_madsim_sync)
     }
 
     /// Submits a request that completes when the node receives a stop request.
-    pub fn submit_stopping(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
+    pub fn submit_stop_wait(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
         let state = &mut self.hosts[host];
-        if state.stopped_by.is_some() {
-            return scheduler.completed(host, Ok(Done::Unit));
+        if state.stop_requested_by.is_some() {
+            return scheduler.completed_request(host, Ok(OpOutput::Unit));
         }
-        let ticket = scheduler.request(host, WaitReason::Stop);
+        let ticket = scheduler.open_request(host, WaitReason::StopRequest);
         state.stop_waiters.push(ticket);
         ticket
     }
@@ -143,18 +145,18 @@ impl IndexMut<usize> for Hosts {
 pub(crate) struct Host {
     name: String,
     /// The number of the current or last boot (1 = first).
-    boot: u32,
-    live: bool,
+    boot_number: u32,
+    has_process: bool,
     powered: bool,
     /// The planned faults that keep the host down.
-    kept_down_by: Overlaps<()>,
+    kept_down_by: ActiveFaultValues<()>,
     /// The number of active faults that pause the process.
-    pauses: u32,
+    pause_fault_count: u32,
     /// The start time of the pause, and the plan entry that caused it.
-    paused: Option<(Time, usize)>,
-    collecting: bool,
+    current_pause: Option<(Time, usize)>,
+    in_gc_pause: bool,
     /// The plan entry that requested a stop during this boot.
-    stopped_by: Option<usize>,
+    stop_requested_by: Option<usize>,
     stop_waiters: Vec<Ticket>,
     /// When this boot last got an injected error or a failed allocation.
     last_error_at: Option<Time>,
@@ -166,7 +168,7 @@ pub(crate) struct Host {
     /// The boot that the last power loss ended. That boot cannot leave state in memory.
     power_loss_boot: u32,
     /// The node settings that faults have overridden.
-    settings: BTreeMap<String, String>,
+    setting_overrides: BTreeMap<String, String>,
 }
 
 impl Host {
@@ -174,19 +176,19 @@ impl Host {
         &self.name
     }
 
-    pub fn boot(&self) -> u32 {
-        self.boot
+    pub fn boot_number(&self) -> u32 {
+        self.boot_number
     }
 
     /// Whether the process exists, even if it is stopped.
-    pub fn is_live(&self) -> bool {
-        self.live
+    pub fn has_process(&self) -> bool {
+        self.has_process
     }
 
     /// Whether the process exists and belongs to `boot`.
     #[inline]
-    pub fn is_in_boot(&self, boot: u32) -> bool {
-        self.live && self.boot == boot
+    pub fn is_alive_in_boot(&self, boot: u32) -> bool {
+        self.has_process && self.boot_number == boot
     }
 
     /// Whether the host has power. If so, its kernel responds to packets even when the process is
@@ -196,19 +198,19 @@ impl Host {
     }
 
     pub fn is_paused(&self) -> bool {
-        self.paused.is_some()
+        self.current_pause.is_some()
     }
 
-    pub fn is_collecting(&self) -> bool {
-        self.collecting
+    pub fn is_in_gc_pause(&self) -> bool {
+        self.in_gc_pause
     }
 
     /// Whether no task of the process runs, because of a pause or a garbage collection.
-    pub fn is_stopped(&self) -> bool {
-        self.is_paused() || self.collecting
+    pub fn is_paused_or_in_gc(&self) -> bool {
+        self.is_paused() || self.in_gc_pause
     }
 
-    pub fn has_refused(&self) -> bool {
+    pub fn has_refused_to_serve(&self) -> bool {
         self.refused_to_serve
     }
 
@@ -228,29 +230,29 @@ impl Host {
     }
 
     /// Counts one more fault that pauses the process.
-    pub fn add_pause(&mut self) {
-        self.pauses += 1;
+    pub fn add_pause_fault(&mut self) {
+        self.pause_fault_count += 1;
     }
 
-    /// Undoes one [`Host::add_pause`]. Returns whether none is left.
-    pub fn remove_pause(&mut self) -> bool {
-        self.pauses = self.pauses.saturating_sub(1);
-        self.pauses == 0
+    /// Undoes one [`Host::add_pause_fault`]. Returns whether none is left.
+    pub fn remove_pause_fault(&mut self) -> bool {
+        self.pause_fault_count = self.pause_fault_count.saturating_sub(1);
+        self.pause_fault_count == 0
     }
 
-    pub fn changed_settings(&self) -> &BTreeMap<String, String> {
-        &self.settings
+    pub fn setting_overrides(&self) -> &BTreeMap<String, String> {
+        &self.setting_overrides
     }
 
     /// Overrides settings of the node from its next boot on.
-    pub fn change_settings(&mut self, settings: BTreeMap<String, String>) {
-        self.settings.extend(settings);
+    pub fn override_settings(&mut self, settings: BTreeMap<String, String>) {
+        self.setting_overrides.extend(settings);
     }
 
     /// Stores the in-memory state that `boot` leaves for the next boot, unless the host has lost
     /// power since.
     pub fn retain_memory(&mut self, boot: u32, remains: RetainedState) {
-        if self.boot == boot && self.power_loss_boot != boot {
+        if self.boot_number == boot && self.power_loss_boot != boot {
             self.retained_memory = Some(remains);
         }
     }
@@ -275,51 +277,51 @@ impl Host {
 
     /// Whether an injected error or a failed allocation is recent enough to excuse an exit.
     pub(super) fn has_recent_error(&self, now: Time) -> bool {
-        self.last_error_at.is_some_and(|at| now - at <= ERROR_GRACE_NS)
+        self.last_error_at.is_some_and(|at| now - at <= INJECTED_ERROR_GRACE_NS)
     }
 
     /// Wakes the tasks that wait for a stop request. Returns false if there is no process or a stop
     /// was already requested.
     pub(super) fn request_stop(&mut self, scheduler: &mut Scheduler, plan_entry: usize) -> bool {
-        if !self.live || self.stopped_by.is_some() {
+        if !self.has_process || self.stop_requested_by.is_some() {
             return false;
         }
-        self.stopped_by = Some(plan_entry);
+        self.stop_requested_by = Some(plan_entry);
         for ticket in std::mem::take(&mut self.stop_waiters) {
-            scheduler.complete(ticket, Ok(Done::Unit));
+            scheduler.complete_request(ticket, Ok(OpOutput::Unit));
         }
         true
     }
 
     /// The plan entry that requested a stop of the process.
-    pub(super) fn stopped_by(&self) -> Option<usize> {
-        self.stopped_by
+    pub(super) fn stop_requested_by(&self) -> Option<usize> {
+        self.stop_requested_by
     }
 
     /// The plan entry that paused the process.
     pub(super) fn paused_by(&self) -> Option<usize> {
-        self.paused.map(|(_, plan_entry)| plan_entry)
+        self.current_pause.map(|(_, plan_entry)| plan_entry)
     }
 
     /// Pauses the process. Returns false if there is no process or it is already paused.
     pub(super) fn pause(&mut self, now: Time, plan_entry: usize) -> bool {
-        let can_pause = self.live && !self.is_paused();
+        let can_pause = self.has_process && !self.is_paused();
         if can_pause {
-            self.paused = Some((now, plan_entry));
+            self.current_pause = Some((now, plan_entry));
         }
         can_pause
     }
 
     /// Ends the pause, if any, and returns its start time.
     pub(super) fn resume(&mut self) -> Option<Time> {
-        self.paused.take().map(|(since, _)| since)
+        self.current_pause.take().map(|(since, _)| since)
     }
 
-    pub(super) fn set_collecting(&mut self, collecting: bool) {
-        self.collecting = collecting;
+    pub(super) fn set_in_gc_pause(&mut self, collecting: bool) {
+        self.in_gc_pause = collecting;
     }
 
-    pub(super) fn set_refused(&mut self, refused: bool) {
+    pub(super) fn set_refused_to_serve(&mut self, refused: bool) {
         self.refused_to_serve = refused;
     }
 
@@ -330,25 +332,25 @@ impl Host {
     pub(super) fn power_off(&mut self) {
         self.powered = false;
         self.retained_memory = None;
-        self.power_loss_boot = self.boot;
+        self.power_loss_boot = self.boot_number;
     }
 
     /// Begins the next boot and returns its number. Returns `None` if a process exists or is not
     /// allowed to start.
     pub(super) fn start_process(&mut self) -> Option<u32> {
-        if self.live || !self.powered || self.is_kept_down() || self.refused_to_serve {
+        if self.has_process || !self.powered || self.is_kept_down() || self.refused_to_serve {
             return None;
         }
         self.last_error_at = None;
         self.panic_injected = false;
-        self.boot += 1;
-        self.live = true;
-        Some(self.boot)
+        self.boot_number += 1;
+        self.has_process = true;
+        Some(self.boot_number)
     }
 
     pub(super) fn end_process(&mut self) {
-        self.live = false;
-        self.stopped_by = None;
+        self.has_process = false;
+        self.stop_requested_by = None;
         self.stop_waiters.clear();
     }
 }

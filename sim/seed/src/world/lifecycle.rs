@@ -12,37 +12,37 @@ use host::unit::nanos;
 
 use super::World;
 use super::scheduled_event::EngineEvent;
-use super::storage::Tearing;
+use super::storage::TornWriteParams;
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::model::files::{Files, Survivor};
 use crate::model::memory::AllocError;
 
 /// How long a supervisor waits before it restarts a node that failed.
-const RESTART_NS: Time = 100_000_000;
+const RESTART_DELAY_NS: Time = 100_000_000;
 /// How long a supervisor waits before it restarts a process after an out-of-memory kill.
-const OOM_RESTART_NS: Time = 1_000_000_000;
+const OOM_RESTART_DELAY_NS: Time = 1_000_000_000;
 
 /// The cause of a node's failure.
-enum FailureCause {
+enum NodeFailureCause {
     /// An injected error or panic. The supervisor restarts the node.
     Injected,
     /// A damaged disk. The node refuses to serve and stays down.
-    Refusal,
+    DamagedDisk,
     /// No fault explains the failure, so the run fails.
     Unexplained,
 }
 
 impl World {
     /// Powers on a host that has no process. The process starts after a sampled boot time.
-    pub(crate) fn boot(&mut self, host: usize) {
+    pub(crate) fn boot_host(&mut self, host: usize) {
         let env = &mut self.env;
-        if env.hosts[host].is_live() {
+        if env.hosts[host].has_process() {
             return;
         }
         let span = env.profile.hardware.boot_time;
-        let boot = u64::from(env.hosts[host].boot());
-        let mut rng = env.draws.stream("boot", env.hosts.identity(host), boot);
+        let boot = u64::from(env.hosts[host].boot_number());
+        let mut rng = env.draws.stream("boot", env.hosts.rng_key(host), boot);
         let after = rng.between(nanos(span.min), nanos(span.max));
         env.hosts[host].power_on();
         env.scheduler.schedule_in(after, EngineEvent::Boot { host });
@@ -53,39 +53,39 @@ impl World {
     pub(crate) fn start_process(&mut self, host: usize) -> Option<u32> {
         let boot = self.env.hosts[host].start_process()?;
         self.storage.disk_mut(host).start_process();
-        self.env.hosts.mark_changed();
+        self.env.hosts.request_madsim_sync();
         Some(boot)
     }
 
     /// Stops the process, as SIGSTOP does. Its connections and its disk keep working.
-    pub(crate) fn pause(&mut self, host: usize, plan_entry: usize) {
+    pub(crate) fn pause_process(&mut self, host: usize, plan_entry: usize) {
         let env = &mut self.env;
         let now = env.now();
         if env.hosts[host].pause(now, plan_entry) {
-            env.hosts.mark_changed();
+            env.hosts.request_madsim_sync();
             self.cpus.freeze(env, host);
-            env.outbox.push(host, KernelEvent::Paused);
+            env.event_outbox.push(host, KernelEvent::Paused);
         }
     }
 
     /// Continues a paused process.
-    pub(crate) fn resume(&mut self, host: usize) {
+    pub(crate) fn resume_process(&mut self, host: usize) {
         let env = &mut self.env;
         let Some(since) = env.hosts[host].resume() else { return };
         let ns = env.now() - since;
         self.cpus.thaw(env, host);
-        self.memory.prolong_collection(env, host, ns);
+        self.memory.extend_gc_pause(env, host, ns);
         self.cpus.continue_process(env, host);
-        env.outbox.push(host, KernelEvent::Resumed { ns });
+        env.event_outbox.push(host, KernelEvent::Resumed { ns });
     }
 
     /// Kills the process, if there is one. Returns how many tasks ended with it.
-    pub(crate) fn crash(&mut self, host: usize) -> u64 {
-        if !self.env.hosts[host].is_live() {
+    pub(crate) fn crash_process(&mut self, host: usize) -> u64 {
+        if !self.env.hosts[host].has_process() {
             return 0;
         }
-        let tasks = self.kill(host);
-        self.env.outbox.push(host, KernelEvent::Crashed { tasks });
+        let tasks = self.kill_live_process(host);
+        self.env.event_outbox.push(host, KernelEvent::Crashed { tasks });
         tasks
     }
 
@@ -96,13 +96,14 @@ impl World {
         host: usize,
         rng: &mut Rng,
         exact: Option<&[Survivor]>,
-        tearing: Option<Tearing>,
+        tearing: Option<TornWriteParams>,
     ) -> (u64, Vec<Survivor>) {
         if !self.env.hosts[host].is_powered() {
             return (0, Vec::new());
         }
         // A host whose process is dead still has a page cache to lose.
-        let tasks = if self.env.hosts[host].is_live() { self.end_process(host, false) } else { 0 };
+        let tasks =
+            if self.env.hosts[host].has_process() { self.end_process(host, false) } else { 0 };
         self.env.hosts[host].power_off();
         let loss = self.storage.disk_mut(host).lose_power(&mut self.env, rng, exact, tearing);
         let effects = match tearing {
@@ -116,13 +117,13 @@ impl World {
     pub(crate) fn replace_disk(&mut self, host: usize, files: Option<Files>) {
         let mut unused = self.env.draws.stream("change_disk", 0, 0);
         self.power_loss(host, &mut unused, Some(&[]), None);
-        self.env.hosts[host].set_refused(false);
-        self.storage.disk_mut(host).replace(&mut self.env, files);
+        self.env.hosts[host].set_refused_to_serve(false);
+        self.storage.disk_mut(host).replace_or_wipe(&mut self.env, files);
     }
 
     /// Handles a memory request, which may start a garbage collection or get the process killed.
     pub(crate) fn request_memory(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
-        let shortage = match self.memory.request(&mut self.env, &mut self.cpus, host, op) {
+        let shortage = match self.memory.handle_request(&mut self.env, &mut self.cpus, host, op) {
             Ok(value) => return Ok(value),
             Err(shortage) => shortage,
         };
@@ -134,13 +135,13 @@ impl World {
         let now = self.now();
         match shortage {
             AllocError::Refused => {
-                self.env.note("memory_refused", self.env.hosts.identity(host), bytes);
+                self.env.add_to_digest("memory_refused", self.env.hosts.rng_key(host), bytes);
                 self.env.hosts[host].note_error(now);
             }
             AllocError::Ended { held } => {
-                self.kill(host);
-                self.env.outbox.push(host, KernelEvent::OutOfMemory { held });
-                self.env.scheduler.schedule_in(OOM_RESTART_NS, EngineEvent::Boot { host });
+                self.kill_live_process(host);
+                self.env.event_outbox.push(host, KernelEvent::OutOfMemory { held });
+                self.env.scheduler.schedule_in(OOM_RESTART_DELAY_NS, EngineEvent::Boot { host });
                 // This happens in the middle of a poll, and the engine must handle it immediately.
                 self.env.scheduler.wake_engine();
             }
@@ -151,27 +152,27 @@ impl World {
     /// Handles the return of the main function of `boot`.
     pub(super) fn on_exit(&mut self, host: usize, boot: u32, error: Option<String>) {
         let state = &self.env.hosts[host];
-        if !state.is_in_boot(boot) {
+        if !state.is_alive_in_boot(boot) {
             return;
         }
-        let stopped_by = state.stopped_by();
+        let stopped_by = state.stop_requested_by();
         let failure = if state.has_recent_error(self.now()) {
-            FailureCause::Injected
-        } else if self.storage.disk(host).losses().justify_refusal() {
-            FailureCause::Refusal
+            NodeFailureCause::Injected
+        } else if self.storage.disk(host).losses().may_refuse_to_serve() {
+            NodeFailureCause::DamagedDisk
         } else {
-            FailureCause::Unexplained
+            NodeFailureCause::Unexplained
         };
-        self.kill(host);
+        self.kill_live_process(host);
         if let Some(why) = &error {
-            self.supervise(host, failure, &format!(" gave up: {why}"));
+            self.handle_node_failure(host, failure, &format!(" gave up: {why}"));
         }
-        self.env.outbox.push(host, KernelEvent::Exited { error });
+        self.env.event_outbox.push(host, KernelEvent::Exited { error });
         if let Some(plan_entry) = stopped_by {
             self.env.faults.add_effects(plan_entry, 1);
             // The fault that requested the stop may have ended while the node was still stopping.
             if !self.env.hosts[host].is_kept_down() {
-                self.boot(host);
+                self.boot_host(host);
             }
         }
     }
@@ -179,50 +180,50 @@ impl World {
     /// Handles a panic in a task of `boot`. A damaged disk does not excuse a panic.
     pub(crate) fn on_panic(&mut self, host: usize, boot: u32, text: String) {
         let state = &self.env.hosts[host];
-        if !state.is_in_boot(boot) {
+        if !state.is_alive_in_boot(boot) {
             return;
         }
         let failure = if state.has_injected_panic() {
-            FailureCause::Injected
+            NodeFailureCause::Injected
         } else {
-            FailureCause::Unexplained
+            NodeFailureCause::Unexplained
         };
-        self.kill(host);
-        self.supervise(host, failure, &format!(": {text}"));
-        self.env.outbox.push(host, KernelEvent::Panicked { text });
+        self.kill_live_process(host);
+        self.handle_node_failure(host, failure, &format!(": {text}"));
+        self.env.event_outbox.push(host, KernelEvent::Panicked { text });
     }
 
-    fn supervise(&mut self, host: usize, failure: FailureCause, why: &str) {
+    fn handle_node_failure(&mut self, host: usize, failure: NodeFailureCause, why: &str) {
         let env = &mut self.env;
         match failure {
-            FailureCause::Injected => {
-                env.stats.count_excused();
-                env.scheduler.schedule_in(RESTART_NS, EngineEvent::Boot { host });
+            NodeFailureCause::Injected => {
+                env.stats.count_excused_failure();
+                env.scheduler.schedule_in(RESTART_DELAY_NS, EngineEvent::Boot { host });
             }
-            FailureCause::Refusal => {
-                env.stats.count_refused();
-                env.hosts[host].set_refused(true);
+            NodeFailureCause::DamagedDisk => {
+                env.stats.count_refusal_to_serve();
+                env.hosts[host].set_refused_to_serve(true);
             }
-            FailureCause::Unexplained => {
-                env.status.node_failed(format!("{}{why}", env.hosts[host].name()));
+            NodeFailureCause::Unexplained => {
+                env.status.record_node_failure(format!("{}{why}", env.hosts[host].name()));
             }
         }
     }
 
     /// Kills a live process on a host that stays powered. Returns how many tasks ended.
-    fn kill(&mut self, host: usize) -> u64 {
+    fn kill_live_process(&mut self, host: usize) -> u64 {
         let tasks = self.end_process(host, true);
-        self.storage.disk_mut(host).crash(&mut self.env);
+        self.storage.disk_mut(host).handle_process_crash(&mut self.env);
         tasks
     }
 
     /// Releases the process's resources in every component. Returns how many tasks ended.
     fn end_process(&mut self, host: usize, send_resets: bool) -> u64 {
-        self.resume(host);
+        self.resume_process(host);
         let env = &mut self.env;
-        env.hosts.mark_changed();
-        let tasks = env.scheduler.end_process(host);
-        env.observation.end_process(host);
+        env.hosts.request_madsim_sync();
+        let tasks = env.scheduler.end_host_tasks(host);
+        env.observer.end_process(host);
         self.network.end_process(env, host, send_resets);
         env.hosts[host].end_process();
         self.cpus.end_process(env, host);

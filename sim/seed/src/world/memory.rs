@@ -10,7 +10,7 @@
 //! immediately.
 
 use bytes::Bytes;
-use host::arm::{Done, MemoryOp, Ticket};
+use host::arm::{MemoryOp, OpOutput, Ticket};
 
 use super::cpus::Cpus;
 use super::dedup::DedupCache;
@@ -24,20 +24,20 @@ use crate::model::memory::{AllocError, Collection, Heap, MemoryParams};
 /// A collection in progress.
 struct GcPause {
     collection: Collection,
-    until: Time,
+    ends_at: Time,
     /// The requests that wait for this collection.
     waiters: Vec<Ticket>,
 }
 
 struct HostMemory {
     heap: Heap,
-    pause: Option<GcPause>,
+    gc_pause: Option<GcPause>,
 }
 
 /// The memory of all hosts.
 #[derive(Default)]
 pub(crate) struct Memory {
-    hosts: Vec<HostMemory>,
+    by_host: Vec<HostMemory>,
     dedup_cache: DedupCache,
 }
 
@@ -47,16 +47,16 @@ impl Memory {
         let host = |host| {
             let params =
                 if env.hosts.is_node(host) { hardware.memory() } else { MemoryParams::FREE };
-            HostMemory { heap: Heap::new(params), pause: None }
+            HostMemory { heap: Heap::new(params), gc_pause: None }
         };
         Memory {
-            hosts: (0..env.hosts.len()).map(host).collect(),
+            by_host: (0..env.hosts.len()).map(host).collect(),
             dedup_cache: DedupCache::default(),
         }
     }
 
     pub fn heap(&self, host: usize) -> &Heap {
-        &self.hosts[host].heap
+        &self.by_host[host].heap
     }
 
     /// Returns the same bytes, backed by another host's buffer if possible. This reduces the
@@ -66,14 +66,14 @@ impl Memory {
     }
 
     /// Applies a request to the host's heap, and starts a collection if the request triggers one.
-    pub(super) fn request(
+    pub(super) fn handle_request(
         &mut self,
         env: &mut Env,
         cpus: &mut Cpus,
         host: usize,
         op: MemoryOp,
     ) -> Result<u64, AllocError> {
-        let heap = &mut self.hosts[host].heap;
+        let heap = &mut self.by_host[host].heap;
         let result = match op {
             MemoryOp::Claim { what, bytes } => heap.claim(what, bytes),
             MemoryOp::Resize { claim, bytes } => heap.resize(claim, bytes).map(|()| 0),
@@ -85,46 +85,46 @@ impl Memory {
             MemoryOp::Used => return Ok(heap.held()),
         };
         if let Some(collection) = heap.take_collection() {
-            self.begin_collection(env, cpus, host, collection);
+            self.begin_gc_pause(env, cpus, host, collection);
         }
         result
     }
 
     /// Submits a full collection that the node has requested.
-    pub fn submit_collect(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) -> Ticket {
-        let heap = &mut self.hosts[host].heap;
+    pub fn submit_full_gc(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) -> Ticket {
+        let heap = &mut self.by_host[host].heap;
         heap.collect();
         let Some(collection) = heap.take_collection() else {
-            return env.scheduler.completed(host, Ok(Done::Unit));
+            return env.scheduler.completed_request(host, Ok(OpOutput::Unit));
         };
-        let ticket = env.scheduler.request(host, WaitReason::Collection);
-        self.begin_collection(env, cpus, host, collection).waiters.push(ticket);
+        let ticket = env.scheduler.open_request(host, WaitReason::GarbageCollection);
+        self.begin_gc_pause(env, cpus, host, collection).waiters.push(ticket);
         ticket
     }
 
     /// Stops the process for a collection, or extends the one in progress.
-    fn begin_collection(
+    fn begin_gc_pause(
         &mut self,
         env: &mut Env,
         cpus: &mut Cpus,
         host: usize,
         collection: Collection,
     ) -> &mut GcPause {
-        let pause = match &mut self.hosts[host].pause {
+        let pause = match &mut self.by_host[host].gc_pause {
             Some(pause) => {
                 pause.collection = pause.collection.then(collection);
-                pause.until += collection.ns;
+                pause.ends_at += collection.ns;
                 pause
             }
             none => {
                 cpus.freeze(env, host);
-                env.hosts[host].set_collecting(true);
-                env.hosts.mark_changed();
-                let until = env.now() + collection.ns;
-                none.insert(GcPause { collection, until, waiters: Vec::new() })
+                env.hosts[host].set_in_gc_pause(true);
+                env.hosts.request_madsim_sync();
+                let ends_at = env.now() + collection.ns;
+                none.insert(GcPause { collection, ends_at, waiters: Vec::new() })
             }
         };
-        schedule_end(env, host, pause);
+        schedule_gc_end(env, host, pause);
         pause
     }
 
@@ -136,41 +136,42 @@ impl Memory {
         host: usize,
         boot: u32,
     ) {
-        if env.hosts[host].boot() != boot || env.hosts[host].is_paused() {
+        if env.hosts[host].boot_number() != boot || env.hosts[host].is_paused() {
             return;
         }
-        let Some(pause) = self.hosts[host].pause.take_if(|pause| pause.until <= env.now()) else {
+        let Some(pause) = self.by_host[host].gc_pause.take_if(|pause| pause.ends_at <= env.now())
+        else {
             return;
         };
-        env.hosts[host].set_collecting(false);
+        env.hosts[host].set_in_gc_pause(false);
         cpus.thaw(env, host);
         for ticket in pause.waiters {
-            env.scheduler.complete(ticket, Ok(Done::Unit));
+            env.scheduler.complete_request(ticket, Ok(OpOutput::Unit));
         }
         cpus.continue_process(env, host);
         let Collection { full, live, garbage, ns } = pause.collection;
-        env.outbox.push(host, KernelEvent::Collected { full, live, garbage, ns });
+        env.event_outbox.push(host, KernelEvent::Collected { full, live, garbage, ns });
     }
 
     /// Extends a collection in progress by `ns`, the time that its process was paused.
-    pub(super) fn prolong_collection(&mut self, env: &mut Env, host: usize, ns: Time) {
-        if let Some(pause) = &mut self.hosts[host].pause {
-            pause.until += ns;
-            schedule_end(env, host, pause);
+    pub(super) fn extend_gc_pause(&mut self, env: &mut Env, host: usize, ns: Time) {
+        if let Some(pause) = &mut self.by_host[host].gc_pause {
+            pause.ends_at += ns;
+            schedule_gc_end(env, host, pause);
         }
     }
 
     pub(super) fn end_process(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) {
-        let memory = &mut self.hosts[host];
+        let memory = &mut self.by_host[host];
         memory.heap.clear();
-        if memory.pause.take().is_some() {
-            env.hosts[host].set_collecting(false);
+        if memory.gc_pause.take().is_some() {
+            env.hosts[host].set_in_gc_pause(false);
             cpus.thaw(env, host);
         }
     }
 }
 
-fn schedule_end(env: &mut Env, host: usize, pause: &GcPause) {
-    let boot = env.hosts[host].boot();
-    env.scheduler.schedule(pause.until, ScheduledEvent::GcFinished { host, boot });
+fn schedule_gc_end(env: &mut Env, host: usize, pause: &GcPause) {
+    let boot = env.hosts[host].boot_number();
+    env.scheduler.schedule(pause.ends_at, ScheduledEvent::GcFinished { host, boot });
 }

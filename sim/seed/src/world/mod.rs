@@ -41,29 +41,29 @@ mod storage;
 use std::io;
 use std::task::{Poll, Waker, ready};
 
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 
 use crate::Time;
 
 use clocks::Clocks;
+pub(crate) use cpus::CpuSteal;
 use cpus::Cpus;
-pub(crate) use cpus::Steal;
 pub(crate) use env::Env;
-pub(crate) use faults::{DiskEvent, Faults, Firing};
-pub use faults::{EACH, Recurrence, RetryHint, RetryHints, Trigger};
+pub(crate) use faults::{DiskEvent, FaultFiring, Faults};
+pub use faults::{EACH_OCCURRENCE, FaultRecurrence, RetryHint, RetryHints, Trigger};
 use memory::Memory;
 use network::Network;
-pub(crate) use network::{MessageFault, MessageFaultKind, Slowdown};
-pub(crate) use observation::{Observation, RequestKind, TracingWaker};
-use progress::Progress;
+pub(crate) use network::{LinkSlowdown, MessageFault, MessageFaultKind};
+pub(crate) use observation::{OptionalObserver, RequestKind, TracingWaker};
+use progress::RunProgress;
 pub(crate) use scheduled_event::{EngineEvent, ScheduledEvent};
-pub(crate) use scheduler::Body;
+pub(crate) use scheduler::TaskFuture;
 use scheduler::WaitReason;
 pub(crate) use snapshot_types::LastEvents;
-pub use snapshot_types::{HostSnapshot, Snapshot};
+pub use snapshot_types::{HostSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
 use storage::Storage;
-pub(crate) use storage::Tearing;
+pub(crate) use storage::TornWriteParams;
 
 /// All hosts of a run, with their resources and the scheduled events.
 #[derive(Default)]
@@ -74,7 +74,7 @@ pub struct World {
     pub(crate) cpus: Cpus,
     pub(crate) clocks: Clocks,
     pub(crate) memory: Memory,
-    pub(crate) progress: Progress,
+    pub(crate) progress: RunProgress,
 }
 
 impl World {
@@ -87,7 +87,7 @@ impl World {
             cpus: Cpus::new(&env),
             clocks: Clocks::new(&env, wall_base_ns),
             memory: Memory::new(&env),
-            progress: Progress::default(),
+            progress: RunProgress::default(),
             env,
         }
     }
@@ -99,8 +99,8 @@ impl World {
     }
 
     /// The bytes that count towards `limits.memory`: file contents, buffered messages and the trace.
-    pub(crate) fn bytes_held(&self) -> u64 {
-        self.network.buffered_bytes() + self.env.stats.trace_bytes() + self.storage.bytes()
+    pub(crate) fn memory_usage_bytes(&self) -> u64 {
+        self.network.buffered_bytes() + self.env.stats.trace_bytes() + self.storage.memory_bytes()
     }
 
     /// Passes a due event to the component that handles it. An engine event is returned to the
@@ -109,19 +109,19 @@ impl World {
     pub(crate) fn dispatch(&mut self, scheduled: ScheduledEvent) -> Option<EngineEvent> {
         let env = &mut self.env;
         match scheduled {
-            ScheduledEvent::Complete(ticket) => env.scheduler.complete_scheduled(ticket),
+            ScheduledEvent::CompleteRequest(ticket) => env.scheduler.complete_scheduled(ticket),
             ScheduledEvent::Timer(ticket) => self.clocks.on_timer(env, ticket),
-            ScheduledEvent::Network(event) => self.network.handle(env, event),
-            ScheduledEvent::Cores(host) => self.cpus.on_cores_due(env, host),
+            ScheduledEvent::Network(event) => self.network.handle_event(env, event),
+            ScheduledEvent::CoresDue(host) => self.cpus.on_cores_due(env, host),
             ScheduledEvent::ThreadRunnable { host, boot, thread } => {
                 self.cpus.on_thread_runnable(env, host, boot, thread);
             }
-            ScheduledEvent::Device(device) => self.storage.advance_device(env, device),
-            ScheduledEvent::Writeback(host) => self.storage.writeback(env, host),
+            ScheduledEvent::BlockDeviceDue(device) => self.storage.advance_device(env, device),
+            ScheduledEvent::Writeback(host) => self.storage.start_due_writeback(env, host),
             ScheduledEvent::GcFinished { host, boot } => {
                 self.memory.on_gc_finished(env, &mut self.cpus, host, boot);
             }
-            ScheduledEvent::Exited { host, boot, error } => self.on_exit(host, boot, error),
+            ScheduledEvent::NodeExited { host, boot, error } => self.on_exit(host, boot, error),
             ScheduledEvent::Engine(event) => return Some(event),
         }
         None
@@ -129,7 +129,11 @@ impl World {
 
     /// Takes the outcome of a request and frees it, or registers `waker` for its completion.
     #[inline]
-    pub(crate) fn poll_request(&mut self, ticket: Ticket, waker: &Waker) -> Poll<io::Result<Done>> {
+    pub(crate) fn poll_request(
+        &mut self,
+        ticket: Ticket,
+        waker: &Waker,
+    ) -> Poll<io::Result<OpOutput>> {
         let outcome = ready!(self.env.scheduler.poll_request(ticket, waker));
         self.free_request(ticket);
         Poll::Ready(outcome)
@@ -141,12 +145,12 @@ impl World {
     pub(crate) fn free_request(&mut self, ticket: Ticket) {
         let Some(freed) = self.env.scheduler.free_request(ticket) else { return };
         if let Some(thread) = freed.held_thread {
-            if matches!(freed.reason, Some(WaitReason::Hold(_))) {
+            if matches!(freed.wait_reason, Some(WaitReason::CpuWork(_))) {
                 self.cpus.cancel_work(&mut self.env, freed.host, thread, ticket);
             }
-            self.cpus.release(&mut self.env, freed.host, thread, freed.task, 1);
+            self.cpus.release_thread(&mut self.env, freed.host, thread, freed.task, 1);
         }
-        if let Some(WaitReason::Recv(end)) = freed.reason {
+        if let Some(WaitReason::Recv(end)) = freed.wait_reason {
             self.network.cancel_recv(end, ticket);
         }
     }
@@ -160,7 +164,7 @@ impl World {
         let host = task.host();
         let thread = task.thread();
         self.env.scheduler.finish_task(id);
-        self.cpus.release(&mut self.env, host, thread, id, u32::MAX);
+        self.cpus.release_thread(&mut self.env, host, thread, id, u32::MAX);
     }
 
     /// Cancels a task, unless it has ended already.
@@ -174,14 +178,16 @@ impl World {
 
 // Released names.
 #[doc(hidden)]
+pub use self::EACH_OCCURRENCE as EACH;
+#[doc(hidden)]
+pub use self::FaultRecurrence as Each;
+#[doc(hidden)]
 pub use self::HostSnapshot as HostSight;
 #[doc(hidden)]
 pub use self::IoFaultKind as Trouble;
-#[doc(hidden)]
-pub use self::Recurrence as Each;
 #[doc(hidden)]
 pub use self::RetryHint as Urge;
 #[doc(hidden)]
 pub use self::RetryHints as Urges;
 #[doc(hidden)]
-pub use self::Snapshot as Sight;
+pub use self::WorldSnapshot as Sight;

@@ -12,33 +12,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
-use host::Class;
-use host::arm::{BoxFuture, Done, Op, Ticket};
+use host::IoClass;
+use host::arm::{BoxFuture, Op, OpOutput, Ticket};
 
 use crate::Time;
-use crate::observe::{Actor, Busy, Cause, Observer, RunActivity, Step};
+use crate::observe::{Actor, BusyReason, DeliveryStep, Observer, RunActivity, TaskCause};
 
-const NEVER_READ: Step = Step::Lost("it arrived and was never read");
+const LOST_UNREAD: DeliveryStep = DeliveryStep::Lost("it arrived and was never read");
 
 thread_local! {
     /// The host and the cause of the task that is being polled.
-    static RUNNING: Cell<Option<(usize, Cause)>> = const { Cell::new(None) };
+    static CURRENT_POLL: Cell<Option<(usize, TaskCause)>> = const { Cell::new(None) };
 }
 
 /// Returns the cause of the current poll, if the task being polled belongs to `host`.
-pub(super) fn current_cause(host: usize) -> Option<Cause> {
-    RUNNING.get().filter(|running| running.0 == host).map(|running| running.1)
+pub(super) fn current_wake_cause(host: usize) -> Option<TaskCause> {
+    CURRENT_POLL.get().filter(|running| running.0 == host).map(|running| running.1)
 }
 
 /// Runs `wake` and attributes its wake-ups to a timer. This is needed because an alarm checks the
 /// clock and may never poll its request.
 pub(super) fn with_timer_cause(host: usize, wake: impl FnOnce()) {
-    let before = RUNNING.replace(Some((host, Cause::Timer)));
+    let before = CURRENT_POLL.replace(Some((host, TaskCause::Timer)));
     wake();
-    RUNNING.set(before);
+    CURRENT_POLL.set(before);
 }
 
-fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock_ignoring_poison<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -46,7 +46,7 @@ fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) struct TracingWaker {
     host: usize,
     /// The cause of the next poll.
-    cause: Mutex<Cause>,
+    wake_cause: Mutex<TaskCause>,
     /// Whether a timer has woken the task since its last poll. If so, the timer remains the cause:
     /// a message that arrives while the task waits to run did not cause the timeout.
     woken_by_timer: AtomicBool,
@@ -56,10 +56,10 @@ pub(crate) struct TracingWaker {
 impl TracingWaker {
     /// Creates the waker for a task that is being spawned.
     pub(crate) fn new(host: usize) -> Arc<TracingWaker> {
-        let cause = Mutex::new(current_cause(host).unwrap_or_default());
+        let wake_cause = Mutex::new(current_wake_cause(host).unwrap_or_default());
         Arc::new(TracingWaker {
             host,
-            cause,
+            wake_cause,
             woken_by_timer: AtomicBool::new(false),
             waker: Mutex::new(Waker::noop().clone()),
         })
@@ -68,32 +68,33 @@ impl TracingWaker {
     /// Polls the task once.
     #[cold]
     pub(crate) fn poll(self: &Arc<TracingWaker>, task: &mut BoxFuture, waker: &Waker) -> Poll<()> {
-        locked(&self.waker).clone_from(waker);
+        lock_ignoring_poison(&self.waker).clone_from(waker);
         self.woken_by_timer.store(false, Ordering::Relaxed);
-        RUNNING.set(Some((self.host, *locked(&self.cause))));
-        let _guard = PollGuard(self);
+        CURRENT_POLL.set(Some((self.host, *lock_ignoring_poison(&self.wake_cause))));
+        let _guard = TracedPollGuard(self);
         task.as_mut().poll(&mut Context::from_waker(&Waker::from(self.clone())))
     }
 }
 
-/// Saves the task's cause and clears `RUNNING` when a poll ends, even by a panic.
-struct PollGuard<'a>(&'a TracingWaker);
+/// Saves the task's cause and clears `CURRENT_POLL` when a poll ends, even by a panic.
+struct TracedPollGuard<'a>(&'a TracingWaker);
 
-impl Drop for PollGuard<'_> {
+impl Drop for TracedPollGuard<'_> {
     fn drop(&mut self) {
-        *locked(&self.0.cause) = current_cause(self.0.host).unwrap_or_default();
-        RUNNING.set(None);
+        *lock_ignoring_poison(&self.0.wake_cause) =
+            current_wake_cause(self.0.host).unwrap_or_default();
+        CURRENT_POLL.set(None);
     }
 }
 
 impl Wake for TracingWaker {
     fn wake(self: Arc<TracingWaker>) {
-        if let Some(cause) = current_cause(self.host)
-            && !self.woken_by_timer.fetch_or(cause == Cause::Timer, Ordering::Relaxed)
+        if let Some(cause) = current_wake_cause(self.host)
+            && !self.woken_by_timer.fetch_or(cause == TaskCause::Timer, Ordering::Relaxed)
         {
-            *locked(&self.cause) = cause;
+            *lock_ignoring_poison(&self.wake_cause) = cause;
         }
-        locked(&self.waker).wake_by_ref();
+        lock_ignoring_poison(&self.waker).wake_by_ref();
     }
 }
 
@@ -102,19 +103,19 @@ impl Wake for TracingWaker {
 pub(crate) enum RequestKind {
     Sleep,
     Recv(usize),
-    Busy(Busy),
+    Busy(BusyReason),
     Other,
 }
 
 impl RequestKind {
-    pub(crate) fn of(op: &Op) -> RequestKind {
+    pub(crate) fn from_op(op: &Op) -> RequestKind {
         match op {
             Op::Sleep { .. } => RequestKind::Sleep,
             Op::Recv { conn } => RequestKind::Recv(*conn as usize),
-            Op::Hold { work, .. } => RequestKind::Busy(Busy::Work(work.kind)),
-            Op::Block { .. } => RequestKind::Busy(Busy::Work("blocked")),
-            Op::Sync { class, .. } => RequestKind::Busy(Busy::Sync(class.0)),
-            Op::SyncDir => RequestKind::Busy(Busy::Sync("directory")),
+            Op::Hold { work, .. } => RequestKind::Busy(BusyReason::Work(work.kind)),
+            Op::Block { .. } => RequestKind::Busy(BusyReason::Work("blocked")),
+            Op::Sync { class, .. } => RequestKind::Busy(BusyReason::Sync(class.0)),
+            Op::SyncDir => RequestKind::Busy(BusyReason::Sync("directory")),
             _ => RequestKind::Other,
         }
     }
@@ -123,36 +124,45 @@ impl RequestKind {
 /// An observer, and the state that is kept only for it.
 struct ObserverState {
     observer: Arc<Mutex<dyn Observer>>,
-    messages: u64,
+    messages_sent: u64,
     /// The ids of the unread messages, by endpoint.
-    unread: BTreeMap<usize, VecDeque<u64>>,
+    unread_message_ids: BTreeMap<usize, VecDeque<u64>>,
     /// The pending requests by host and ticket, each with the cause of the poll that made it.
-    requests: BTreeMap<(usize, Ticket), (RequestKind, Cause)>,
+    pending_requests: BTreeMap<(usize, Ticket), (RequestKind, TaskCause)>,
 }
 
 impl ObserverState {
     #[cold]
     #[inline(never)]
     fn notify(&self, now: Time, event: &RunActivity<'_>) {
-        locked(&self.observer).see(now, event);
+        lock_ignoring_poison(&self.observer).see(now, event);
     }
 }
 
 /// The run's observer, if it has one. Without one, every method does nothing.
 #[derive(Default)]
-pub(crate) struct Observation(Option<Box<ObserverState>>);
+pub(crate) struct OptionalObserver(Option<Box<ObserverState>>);
 
-impl Observation {
+impl OptionalObserver {
     /// `names` lists all hosts. The first `nodes` of them are nodes.
-    pub fn new(observer: Arc<Mutex<dyn Observer>>, names: &[&str], nodes: usize) -> Observation {
-        locked(&observer).begin(names, nodes);
-        let unread = BTreeMap::new();
-        let requests = BTreeMap::new();
-        Observation(Some(Box::new(ObserverState { observer, messages: 0, unread, requests })))
+    pub fn new(
+        observer: Arc<Mutex<dyn Observer>>,
+        names: &[&str],
+        nodes: usize,
+    ) -> OptionalObserver {
+        lock_ignoring_poison(&observer).begin(names, nodes);
+        let unread_message_ids = BTreeMap::new();
+        let pending_requests = BTreeMap::new();
+        OptionalObserver(Some(Box::new(ObserverState {
+            observer,
+            messages_sent: 0,
+            unread_message_ids,
+            pending_requests,
+        })))
     }
 
     #[inline]
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.0.is_some()
     }
 
@@ -170,12 +180,12 @@ impl Observation {
         now: Time,
         by: Actor,
         to: usize,
-        class: Class,
+        class: IoClass,
         bytes: u64,
     ) -> u64 {
         let Some(observed) = &mut self.0 else { return 0 };
-        observed.messages += 1;
-        let message_id = observed.messages;
+        observed.messages_sent += 1;
+        let message_id = observed.messages_sent;
         observed
             .notify(now, &RunActivity::Sent { by, frame: message_id, to, class: class.0, bytes });
         message_id
@@ -185,20 +195,20 @@ impl Observation {
     #[inline]
     pub(super) fn push_unread(&mut self, end: usize, message: u64) {
         if let Some(observed) = &mut self.0 {
-            observed.unread.entry(end).or_default().push_back(message);
+            observed.unread_message_ids.entry(end).or_default().push_back(message);
         }
     }
 
     /// Reports the last `count` unread messages at endpoint `end` as lost.
     pub(super) fn discard_unread(&mut self, now: Time, end: usize, count: usize) {
         let Some(observed) = &mut self.0 else { return };
-        let Some(mut unread) = observed.unread.remove(&end) else { return };
+        let Some(mut unread) = observed.unread_message_ids.remove(&end) else { return };
         let lost = unread.split_off(unread.len().saturating_sub(count));
         if !unread.is_empty() {
-            observed.unread.insert(end, unread);
+            observed.unread_message_ids.insert(end, unread);
         }
         for message_id in lost {
-            observed.notify(now, &RunActivity::Frame { frame: message_id, step: NEVER_READ });
+            observed.notify(now, &RunActivity::Frame { frame: message_id, step: LOST_UNREAD });
         }
     }
 
@@ -220,42 +230,51 @@ impl Observation {
             }
             _ => {}
         }
-        observed.requests.insert((by.host, ticket), (kind, by.cause));
+        observed.pending_requests.insert((by.host, ticket), (kind, by.cause));
     }
 
     /// Records that a task has taken the result of a request.
     #[cold]
-    pub fn on_result(&mut self, now: Time, by: Actor, ticket: Ticket, result: &io::Result<Done>) {
+    pub fn on_request_result(
+        &mut self,
+        now: Time,
+        by: Actor,
+        ticket: Ticket,
+        result: &io::Result<OpOutput>,
+    ) {
         let host = by.host;
         let Some(observed) = &mut self.0 else { return };
-        let Some((kind, before)) = observed.requests.remove(&(host, ticket)) else { return };
+        let Some((kind, before)) = observed.pending_requests.remove(&(host, ticket)) else {
+            return;
+        };
         let cause = match (kind, result) {
             (RequestKind::Sleep, _) => return,
-            (RequestKind::Recv(end), Ok(Done::Frame(Some(_)))) => {
-                let Some(message_id) = observed.unread.get_mut(&end).and_then(VecDeque::pop_front)
+            (RequestKind::Recv(end), Ok(OpOutput::Frame(Some(_)))) => {
+                let Some(message_id) =
+                    observed.unread_message_ids.get_mut(&end).and_then(VecDeque::pop_front)
                 else {
                     return;
                 };
-                let step = Step::Read(by.thread.unwrap_or("main"));
+                let step = DeliveryStep::Read(by.thread.unwrap_or("main"));
                 observed.notify(now, &RunActivity::Frame { frame: message_id, step });
-                Cause::Frame(message_id)
+                TaskCause::Frame(message_id)
             }
-            (RequestKind::Recv(_), _) => Cause::Other,
+            (RequestKind::Recv(_), _) => TaskCause::Other,
             (RequestKind::Busy(_), _) => {
                 observed.notify(now, &RunActivity::Ended { host, ticket });
                 before
             }
             (RequestKind::Other, _) => before,
         };
-        if current_cause(host).is_some() {
-            RUNNING.set(Some((host, cause)));
+        if current_wake_cause(host).is_some() {
+            CURRENT_POLL.set(Some((host, cause)));
         }
     }
 
     /// Records that a task has abandoned a request. `inbox_len` returns the number of messages
     /// queued at an endpoint.
     #[cold]
-    pub fn on_abandon(
+    pub fn on_request_abandoned(
         &mut self,
         now: Time,
         host: usize,
@@ -263,14 +282,17 @@ impl Observation {
         inbox_len: impl FnOnce(usize) -> usize,
     ) {
         let Some(observed) = &mut self.0 else { return };
-        match observed.requests.remove(&(host, ticket)) {
+        match observed.pending_requests.remove(&(host, ticket)) {
             Some((RequestKind::Recv(end), _)) => {
                 // A message that was already handed to the request is lost with it.
                 let waiting = inbox_len(end);
-                let unread = observed.unread.get_mut(&end).filter(|unread| unread.len() > waiting);
+                let unread = observed
+                    .unread_message_ids
+                    .get_mut(&end)
+                    .filter(|unread| unread.len() > waiting);
                 if let Some(message_id) = unread.and_then(VecDeque::pop_front) {
                     observed
-                        .notify(now, &RunActivity::Frame { frame: message_id, step: NEVER_READ });
+                        .notify(now, &RunActivity::Frame { frame: message_id, step: LOST_UNREAD });
                 }
             }
             Some((RequestKind::Busy(_), _)) => {
@@ -282,7 +304,7 @@ impl Observation {
 
     pub(super) fn end_process(&mut self, host: usize) {
         if let Some(observed) = &mut self.0 {
-            observed.requests.retain(|key, _| key.0 != host);
+            observed.pending_requests.retain(|key, _| key.0 != host);
         }
     }
 }

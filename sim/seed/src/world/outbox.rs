@@ -5,9 +5,9 @@ use crate::event::KernelEvent;
 
 /// Events with their hosts, in order.
 #[derive(Default)]
-pub(crate) struct Outbox(Vec<(usize, KernelEvent)>);
+pub(crate) struct KernelEventOutbox(Vec<(usize, KernelEvent)>);
 
-impl Outbox {
+impl KernelEventOutbox {
     pub fn push(&mut self, host: usize, event: KernelEvent) {
         self.0.push((host, event));
     }
@@ -21,7 +21,7 @@ impl Outbox {
         self.0.is_empty()
     }
 
-    pub fn take(&mut self) -> Vec<(usize, KernelEvent)> {
+    pub fn take_all(&mut self) -> Vec<(usize, KernelEvent)> {
         std::mem::take(&mut self.0)
     }
 }

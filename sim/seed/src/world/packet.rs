@@ -1,7 +1,7 @@
 //! The packets that travel over a link.
 
 use host::arm::Ticket;
-use host::{Chunks, Class, Style};
+use host::{Chunks, DeliveryMode, IoClass};
 
 /// A port. Datagram ports are numbered after the 65,536 stream ports.
 pub(crate) type Port = u32;
@@ -10,14 +10,14 @@ pub(crate) type Port = u32;
 #[derive(Debug)]
 pub(crate) enum Packet {
     /// A message, with its id for the observer (0 if the run has no observer).
-    Message(Class, Chunks, u64),
+    Message(IoClass, Chunks, u64),
     /// The orderly shutdown of one direction.
     Fin,
 }
 
 impl Packet {
     /// The size of the payload.
-    pub fn bytes(&self) -> u64 {
+    pub fn payload_len(&self) -> u64 {
         match self {
             Packet::Message(_, body, _) => body.len(),
             Packet::Fin => 0,
@@ -29,11 +29,11 @@ impl Packet {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Syn {
     /// The connect request that waits for the SYN-ACK.
-    pub ticket: Ticket,
-    pub from: usize,
-    pub to: usize,
+    pub connect_ticket: Ticket,
+    pub from_host: usize,
+    pub to_host: usize,
     pub port: Port,
-    pub style: Style,
+    pub delivery_mode: DeliveryMode,
     /// The number of retransmissions so far.
-    pub attempt: u32,
+    pub retransmissions: u32,
 }

@@ -3,66 +3,66 @@
 use std::collections::BTreeSet;
 
 use crate::Time;
-use crate::event::Instants;
+use crate::event::PhaseTimes;
 
 /// The phases that have passed, and the state of the clients.
 #[derive(Default)]
-pub(crate) struct Progress {
-    instants: Instants,
-    overdue: bool,
-    clients_left: usize,
-    topics: BTreeSet<String>,
+pub(crate) struct RunProgress {
+    phase_times: PhaseTimes,
+    recovery_overdue: bool,
+    unfinished_clients: usize,
+    declared_topics: BTreeSet<String>,
 }
 
-impl Progress {
-    pub fn instants(&self) -> Instants {
-        self.instants
+impl RunProgress {
+    pub fn phase_times(&self) -> PhaseTimes {
+        self.phase_times
     }
 
     pub fn begin_load(&mut self, now: Time) {
-        self.instants.load_began = Some(now);
+        self.phase_times.load_began = Some(now);
     }
 
-    pub fn heal(&mut self, now: Time) {
-        self.instants.healed = Some(now);
+    pub fn mark_healed(&mut self, now: Time) {
+        self.phase_times.healed = Some(now);
     }
 
     /// Records that the clients have been stopped.
     pub fn end_load(&mut self, now: Time) {
-        self.clients_left = 0;
-        self.instants.load_ended = Some(now);
+        self.unfinished_clients = 0;
+        self.phase_times.load_ended = Some(now);
     }
 
     /// Starts the read-back phase. `overdue` is true if the cluster has not recovered from the
     /// final fault.
     pub fn begin_read_back(&mut self, overdue: bool) {
-        self.overdue = overdue;
+        self.recovery_overdue = overdue;
     }
 
     /// Whether the cluster had not recovered from the final fault when the read-back phase began.
-    pub fn is_overdue(&self) -> bool {
-        self.overdue
+    pub fn is_recovery_overdue(&self) -> bool {
+        self.recovery_overdue
     }
 
-    pub fn start_clients(&mut self, count: usize) {
-        self.clients_left = count;
+    pub fn set_unfinished_clients(&mut self, count: usize) {
+        self.unfinished_clients = count;
     }
 
     pub fn finish_client(&mut self) {
-        self.clients_left -= 1;
+        self.unfinished_clients -= 1;
     }
 
     /// The number of clients that are not done.
-    pub fn clients_left(&self) -> usize {
-        self.clients_left
+    pub fn unfinished_clients(&self) -> usize {
+        self.unfinished_clients
     }
 
     pub fn declare_topic(&mut self, topic: &str) {
-        self.topics.insert(topic.to_string());
+        self.declared_topics.insert(topic.to_string());
     }
 
     /// The topics that producers have declared, sorted.
-    pub fn topics(&self) -> Vec<String> {
-        self.topics.iter().cloned().collect()
+    pub fn declared_topics(&self) -> Vec<String> {
+        self.declared_topics.iter().cloned().collect()
     }
 }

@@ -8,12 +8,12 @@ use super::packet::{Packet, Syn};
 #[derive(Debug)]
 pub(crate) enum ScheduledEvent {
     /// A request completes with the outcome that was stored for it.
-    Complete(Ticket),
+    CompleteRequest(Ticket),
     /// A sleep may have reached its deadline.
     Timer(Ticket),
     Network(NetworkEvent),
     /// The cores of a host finish a job or a quantum.
-    Cores(usize),
+    CoresDue(usize),
     /// A thread has finished waking up, or its stolen quantum has ended.
     ThreadRunnable {
         host: usize,
@@ -21,7 +21,7 @@ pub(crate) enum ScheduledEvent {
         thread: u32,
     },
     /// A block device finishes a job or a quantum.
-    Device(usize),
+    BlockDeviceDue(usize),
     /// A host's page cache may have dirty pages to write back.
     Writeback(usize),
     /// A garbage collection may have finished.
@@ -30,7 +30,7 @@ pub(crate) enum ScheduledEvent {
         boot: u32,
     },
     /// A node's main function returned.
-    Exited {
+    NodeExited {
         host: usize,
         boot: u32,
         error: Option<String>,
@@ -38,45 +38,45 @@ pub(crate) enum ScheduledEvent {
     Engine(EngineEvent),
 }
 
-/// A network event. `end` is the index of a connection's endpoint.
+/// A network event. `endpoint` is the index of a connection's endpoint.
 #[derive(Debug)]
 pub(crate) enum NetworkEvent {
     ConnectTimeout(Ticket),
     /// A connection request arrives, or is retransmitted.
     Syn(Syn),
-    /// The SYN-ACK for a connection request arrives, or is retransmitted if `attempt` is not 0.
+    /// The SYN-ACK for a connection request arrives, or is retransmitted if `retransmissions` is not 0.
     SynAck {
-        ticket: Ticket,
-        end: usize,
-        attempt: u32,
+        connect_ticket: Ticket,
+        endpoint: usize,
+        retransmissions: u32,
     },
     /// The refusal of a connection request arrives.
-    Refused(Ticket),
-    Arrive {
-        end: usize,
+    ConnectRefused(Ticket),
+    PacketArrival {
+        endpoint: usize,
         packet: Packet,
     },
     /// The retransmission timer expires.
     Retransmit {
-        end: usize,
+        endpoint: usize,
     },
     /// A sender whose window is full checks whether its peer is still reading.
     WindowProbe {
-        end: usize,
+        endpoint: usize,
     },
     /// A reset arrives.
     Reset {
-        end: usize,
+        endpoint: usize,
     },
     /// A connection is replayed to its listener.
-    Replay {
-        end: usize,
+    ReplayConnection {
+        endpoint: usize,
         plan_entry: usize,
     },
-    /// A slow reader can read its next message, unless its rate has changed since `epoch`.
-    Readable {
-        end: usize,
-        epoch: u64,
+    /// A slow reader can read its next message, unless its rate has changed since `rate_epoch`.
+    ThrottledReadDue {
+        endpoint: usize,
+        rate_epoch: u64,
     },
 }
 
@@ -86,17 +86,17 @@ pub(crate) enum EngineEvent {
     /// A host's process starts.
     Boot { host: usize },
     /// A task panicked.
-    Panicked { host: usize, boot: u32, text: String },
+    Panicked { host: usize, boot: u32, message: String },
     /// A planned fault begins. `trigger_host` is the host of the event that triggered it.
-    Fire { plan_entry: usize, trigger_host: Option<usize> },
+    FaultBegin { plan_entry: usize, trigger_host: Option<usize> },
     /// A planned fault acts again.
-    FaultAgain { plan_entry: usize, number: u64 },
+    FaultFollowUp { plan_entry: usize, action_number: u64 },
     /// A planned fault ends.
     FaultEnd { plan_entry: usize },
     /// The next phase of the run may begin.
-    Phase,
+    AdvancePhase,
     /// The run branches from its seed's random streams.
-    Fork,
+    BranchRng,
     /// The state of all hosts is recorded, and the run ends.
     Snapshot,
 }
@@ -116,22 +116,26 @@ impl From<EngineEvent> for ScheduledEvent {
 impl ScheduledEvent {
     /// Whether this event is the simulator's own bookkeeping, which no task waits for.
     pub fn is_bookkeeping(&self) -> bool {
-        use EngineEvent::{Fork, Phase, Snapshot};
+        use EngineEvent::{AdvancePhase, BranchRng, Snapshot};
         self.is_fault_event()
             || matches!(
                 self,
-                ScheduledEvent::Engine(Phase | Fork | Snapshot) | ScheduledEvent::Writeback(_)
+                ScheduledEvent::Engine(AdvancePhase | BranchRng | Snapshot)
+                    | ScheduledEvent::Writeback(_)
             )
     }
 
     /// Whether this event begins, repeats or ends a planned fault.
     pub fn is_fault_event(&self) -> bool {
-        use EngineEvent::{FaultAgain, FaultEnd, Fire};
-        matches!(self, ScheduledEvent::Engine(Fire { .. } | FaultAgain { .. } | FaultEnd { .. }))
+        use EngineEvent::{FaultBegin, FaultEnd, FaultFollowUp};
+        matches!(
+            self,
+            ScheduledEvent::Engine(FaultBegin { .. } | FaultFollowUp { .. } | FaultEnd { .. })
+        )
     }
 
     /// Whether this event begins a planned fault.
-    pub fn is_fire(&self) -> bool {
-        matches!(self, ScheduledEvent::Engine(EngineEvent::Fire { .. }))
+    pub fn is_fault_begin(&self) -> bool {
+        matches!(self, ScheduledEvent::Engine(EngineEvent::FaultBegin { .. }))
     }
 }

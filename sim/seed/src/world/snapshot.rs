@@ -5,23 +5,23 @@ use std::collections::BTreeMap;
 
 use super::World;
 use super::scheduler::{PendingRequest, WaitReason};
-use super::snapshot_types::{HostSnapshot, LastEvents, Snapshot};
+use super::snapshot_types::{HostSnapshot, LastEvents, WorldSnapshot};
 
 impl World {
     /// Describes each blocked task and its wait reason.
-    pub(crate) fn waiters(&self) -> Vec<String> {
+    pub(crate) fn describe_blocked_tasks(&self) -> Vec<String> {
         let describe = |request: PendingRequest| {
             let host = self.env.hosts[request.host].name();
             let task = self.env.scheduler.task_name(request.task);
             format!("{host}/{task} waits for {}", describe_wait(self, request))
         };
-        self.env.scheduler.waiting().map(describe).collect()
+        self.env.scheduler.pending_requests().map(describe).collect()
     }
 
     /// Returns the current state of all hosts and links.
-    pub(crate) fn snapshot(&self, phase: &str, last_events: &LastEvents) -> Snapshot {
+    pub(crate) fn snapshot(&self, phase: &str, last_events: &LastEvents) -> WorldSnapshot {
         let mut waits: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-        for request in self.env.scheduler.waiting() {
+        for request in self.env.scheduler.pending_requests() {
             waits.entry(request.task).or_default().push(describe_wait(self, request));
         }
         let all = 0..self.env.hosts.len();
@@ -37,7 +37,7 @@ impl World {
                 }
             }
         }
-        Snapshot { at: self.now(), phase: phase.to_string(), hosts, links }
+        WorldSnapshot { at: self.now(), phase: phase.to_string(), hosts, links }
     }
 }
 
@@ -46,7 +46,7 @@ fn describe_wait(world: &World, request: PendingRequest) -> String {
     match request.reason {
         WaitReason::Recv(end) => format!("a message from {}", peer(end)),
         WaitReason::Send(end) => format!("room to send to {}", peer(end)),
-        WaitReason::Hold(thread) | WaitReason::Block(thread) => {
+        WaitReason::CpuWork(thread) | WaitReason::BlockedThread(thread) => {
             format!("the thread {}", world.cpus.thread_name(request.host, thread))
         }
         WaitReason::Join(task) => format!("task {}", world.env.scheduler.task_name(task)),
@@ -54,8 +54,8 @@ fn describe_wait(world: &World, request: PendingRequest) -> String {
         WaitReason::Disk => "the disk".into(),
         WaitReason::Connect => "a connection".into(),
         WaitReason::Accept => "an incoming connection".into(),
-        WaitReason::Collection => "a garbage collection that it requested".into(),
-        WaitReason::Stop => "a stop request".into(),
+        WaitReason::GarbageCollection => "a garbage collection that it requested".into(),
+        WaitReason::StopRequest => "a stop request".into(),
     }
 }
 
@@ -68,15 +68,15 @@ fn host_snapshot(
     let env = &world.env;
     let host_state = &env.hosts[host];
     let state = match host_state {
-        m if m.has_refused() => "refuses",
+        m if m.has_refused_to_serve() => "refuses",
         m if !m.is_powered() => "dark",
-        m if !m.is_live() => "down",
+        m if !m.has_process() => "down",
         m if m.is_paused() => "paused",
-        m if m.is_collecting() => "collecting",
+        m if m.is_in_gc_pause() => "collecting",
         _ => "up",
     };
     let mut tasks: BTreeMap<(String, String, String), u64> = BTreeMap::new();
-    for id in env.scheduler.tasks_of(host) {
+    for id in env.scheduler.live_tasks_of(host) {
         let task = env.scheduler.task(id);
         let reason = waits.get(&id).map_or(String::new(), |all| all.join(", "));
         let key = (task.thread_name().to_string(), task.name().to_string(), reason);
@@ -87,12 +87,12 @@ fn host_snapshot(
     let events = last_events.range((host, "", "")..).take_while(|((h, _, _), _)| *h == host);
     HostSnapshot {
         name: host_state.name().to_string(),
-        boots: host_state.boot(),
+        boots: host_state.boot_number(),
         state,
         clock: (world.clocks[host].model().mono(now).0, world.clocks.wall_error_ns(now, host)),
         tasks: tasks.into_iter().map(|((a, b, c), n)| (a, b, c, n)).collect(),
         files: world.storage.disk(host).describe_files(),
-        connections: world.network.describe_connections(env, host),
+        connections: world.network.connection_stats_by_peer(env, host),
         memory: (heap.live(), heap.garbage(), heap.peak()),
         claims: (heap.claimed().into_iter())
             .map(|(reason, (bytes, count))| (reason.to_string(), bytes, count))

@@ -16,7 +16,7 @@ pub(crate) type LastEvents = BTreeMap<(usize, &'static str, &'static str), (Time
 
 /// The state of a run at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Snapshot {
+pub struct WorldSnapshot {
     /// Virtual time in nanoseconds.
     pub at: Time,
     /// The name of the current phase.
@@ -27,7 +27,7 @@ pub struct Snapshot {
     pub links: Vec<(String, String, String)>,
 }
 
-/// The state of one host in a [`Snapshot`].
+/// The state of one host in a [`WorldSnapshot`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostSnapshot {
     /// The host's name.

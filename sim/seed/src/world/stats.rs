@@ -4,34 +4,34 @@ use std::collections::BTreeSet;
 
 /// Totals over all hosts.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Totals {
+pub(crate) struct RunTotals {
     pub polls: u64,
     /// Packets that arrived.
-    pub packets: u64,
+    pub packets_delivered: u64,
     pub packet_bytes: u64,
     /// Completed fsyncs of files.
     pub fsyncs: u64,
     /// Nodes that failed because of a fault and were restarted.
-    pub nodes_excused: u64,
+    pub excused_failures: u64,
     /// Nodes that refused to serve from a damaged disk.
-    pub nodes_refused: u64,
+    pub refusals_to_serve: u64,
 }
 
 /// The statistics of a run.
 #[derive(Default)]
-pub(crate) struct Stats {
-    totals: Totals,
-    priced_work: BTreeSet<&'static str>,
+pub(crate) struct RunStats {
+    totals: RunTotals,
+    cpu_work_kinds: BTreeSet<&'static str>,
     trace_bytes: u64,
 }
 
-impl Stats {
+impl RunStats {
     pub fn count_poll(&mut self) {
         self.totals.polls += 1;
     }
 
     pub(super) fn count_packet(&mut self, bytes: u64) {
-        self.totals.packets += 1;
+        self.totals.packets_delivered += 1;
         self.totals.packet_bytes += bytes;
     }
 
@@ -39,29 +39,29 @@ impl Stats {
         self.totals.fsyncs += 1;
     }
 
-    pub(super) fn count_excused(&mut self) {
-        self.totals.nodes_excused += 1;
+    pub(super) fn count_excused_failure(&mut self) {
+        self.totals.excused_failures += 1;
     }
 
-    pub(super) fn count_refused(&mut self) {
-        self.totals.nodes_refused += 1;
+    pub(super) fn count_refusal_to_serve(&mut self) {
+        self.totals.refusals_to_serve += 1;
     }
 
-    pub(super) fn count_work(&mut self, kind: &'static str) {
-        self.priced_work.insert(kind);
+    pub(super) fn record_cpu_work_kind(&mut self, kind: &'static str) {
+        self.cpu_work_kinds.insert(kind);
     }
 
     pub fn count_trace_bytes(&mut self, bytes: u64) {
         self.trace_bytes += bytes;
     }
 
-    pub fn totals(&self) -> &Totals {
+    pub fn totals(&self) -> &RunTotals {
         &self.totals
     }
 
     /// The kinds of work that took CPU time, sorted.
-    pub fn priced_work(&self) -> Vec<&'static str> {
-        self.priced_work.iter().copied().collect()
+    pub fn cpu_work_kinds(&self) -> Vec<&'static str> {
+        self.cpu_work_kinds.iter().copied().collect()
     }
 
     pub(super) fn trace_bytes(&self) -> u64 {

@@ -3,14 +3,14 @@
 
 /// Whether the run has to end, and why.
 #[derive(Default)]
-pub(crate) struct Status {
+pub(crate) struct TerminationStatus {
     stopped: bool,
-    livelock: Option<String>,
-    panic: Option<String>,
+    livelock_message: Option<String>,
+    panic_message: Option<String>,
     tolerates_node_failures: bool,
 }
 
-impl Status {
+impl TerminationStatus {
     /// Ends the run at its next phase step. Called once the verdict is known.
     pub fn stop(&mut self) {
         self.stopped = true;
@@ -21,27 +21,27 @@ impl Status {
     }
 
     pub fn has_livelock(&self) -> bool {
-        self.livelock.is_some()
+        self.livelock_message.is_some()
     }
 
     pub fn set_livelock(&mut self, text: String) {
-        self.livelock = Some(text);
+        self.livelock_message = Some(text);
     }
 
     pub fn take_livelock(&mut self) -> Option<String> {
-        self.livelock.take()
+        self.livelock_message.take()
     }
 
     pub fn set_panic(&mut self, text: String) {
-        self.panic = Some(text);
+        self.panic_message = Some(text);
     }
 
     pub fn take_panic(&mut self) -> Option<String> {
-        self.panic.take()
+        self.panic_message.take()
     }
 
     /// Records that a node panicked or returned an error that no fault explains.
-    pub(super) fn node_failed(&mut self, text: String) {
+    pub(super) fn record_node_failure(&mut self, text: String) {
         if !self.tolerates_node_failures {
             self.set_panic(text);
         }

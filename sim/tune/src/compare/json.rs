@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::outcome::{CompareResult, MetricComparison, PairedRuns};
-use super::script::METRICS;
+use super::script::METRIC_NAMES_AND_UNITS;
 
 #[derive(Serialize)]
 struct CompareJson {
@@ -19,8 +19,8 @@ struct CompareJson {
 struct TableJson {
     change: String,
     figures: BTreeMap<&'static str, MetricJson>,
-    rate: RateJson,
-    cores_ms: Option<CpuJson>,
+    rate: WriteRateJson,
+    cores_ms: Option<CpuPerWriteJson>,
 }
 
 #[derive(Serialize)]
@@ -36,43 +36,51 @@ struct MetricJson {
 
 /// Writes per second.
 #[derive(Serialize)]
-struct RateJson {
+struct WriteRateJson {
     real: f64,
     simulated: f64,
 }
 
 /// The milliseconds per real write that threads ran, and that they waited for a core.
 #[derive(Serialize)]
-struct CpuJson {
+struct CpuPerWriteJson {
     ran: f64,
     waited: f64,
 }
 
 impl CompareResult {
     /// Formats the result as one line of JSON.
-    pub fn json(&self) -> String {
-        kernel::json::line(&CompareJson {
-            links: self.links.name(),
-            missed: self.missed(),
-            compared: self.tables.iter().map(table).collect(),
+    pub fn to_json(&self) -> String {
+        kernel::json::to_json_line(&CompareJson {
+            links: self.link_mode.name(),
+            missed: self.out_of_tolerance_count(),
+            compared: self.paired_runs.iter().map(table_json).collect(),
             profile: self.profile.to_toml(""),
         })
     }
 }
 
-fn table(runs: &PairedRuns) -> TableJson {
-    let figures = METRICS.into_iter().zip(runs.rows());
-    let [real, simulated] = runs.rates();
+fn table_json(runs: &PairedRuns) -> TableJson {
+    let figures = METRIC_NAMES_AND_UNITS.into_iter().zip(runs.compare_metrics());
+    let [real, simulated] = runs.median_write_rates();
     TableJson {
-        change: runs.change.describe(),
+        change: runs.change_from_baseline.describe(),
         figures: figures.map(|((name, unit), row)| (name, metric_json(unit, row))).collect(),
-        rate: RateJson { real, simulated },
-        cores_ms: runs.cores_ms().map(|[ran, waited]| CpuJson { ran, waited }),
+        rate: WriteRateJson { real, simulated },
+        cores_ms: runs
+            .run_and_wait_ms_per_write()
+            .map(|[ran, waited]| CpuPerWriteJson { ran, waited }),
     }
 }
 
 fn metric_json(unit: &'static str, row: MetricComparison) -> MetricJson {
     let within = row.is_within_tolerance();
-    let MetricComparison { real, simulated, spread, error: off, tolerance: aim } = row;
+    let MetricComparison {
+        real,
+        simulated,
+        real_spread: spread,
+        median_error: off,
+        tolerance: aim,
+    } = row;
     MetricJson { unit, real, simulated, spread, off, aim, within }
 }

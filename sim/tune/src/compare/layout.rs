@@ -1,16 +1,18 @@
 //! Formats a comparison as tables of real and simulated runs. A metric outside its tolerance is
 //! marked as missed, however small the excess.
 
-use host::unit::{show, show_span};
-use kernel::study::column::figure;
-use report::glossary::head;
-use report::html::Tone;
-use report::layout::{Layout, MISSED, Part};
-use report::table::row;
+use host::unit::{show_duration, show_duration_range};
+use kernel::study::column::format_significant;
+use report::glossary::checked_heading;
+use report::html::VerdictSeverity;
+use report::layout::{MISSED_CELL_TEXT, ReportDocument, SectionPart};
+use report::table::table_row;
 
 use super::config::CompareConfig;
-use super::outcome::{BASELINE_TOLERANCE, CHANGE_TOLERANCE, CompareResult, PairedRuns, median};
-use super::script::{Change, METRICS};
+use super::outcome::{
+    BASELINE_TOLERANCE_FACTOR, CHANGE_TOLERANCE_FRACTION, CompareResult, PairedRuns, median,
+};
+use super::script::{AddedDelays, METRIC_NAMES_AND_UNITS};
 use crate::machine::describe_latencies;
 use crate::systems::STORE;
 
@@ -20,23 +22,25 @@ const MIN_RELIABLE_KILLS: u64 = 50;
 
 impl PairedRuns {
     /// Returns the table for this configuration, with notes on the values that get no verdict.
-    fn parts(&self) -> Vec<Part> {
-        let [real, simulated] = self.rates().map(figure);
+    fn report_parts(&self) -> Vec<SectionPart> {
+        let [real, simulated] = self.median_write_rates().map(format_significant);
         let mut parts = vec![
-            self.table(),
-            Part::Text(format!("Writes per second: {real} real, {simulated} simulated.")),
+            self.comparison_table(),
+            SectionPart::Text(format!("Writes per second: {real} real, {simulated} simulated.")),
         ];
-        if self.change != Change::default() {
+        if self.change_from_baseline != AddedDelays::default() {
             let predicted = format!(
                 "With {}. The simulation ran before the real cluster.",
-                self.change.describe()
+                self.change_from_baseline.describe()
             );
-            parts.insert(0, Part::Text(predicted));
+            parts.insert(0, SectionPart::Text(predicted));
         }
-        let p50 = &self.rows()[0];
-        if let Some([ran, waited]) = self.cores_ms().filter(|_| p50.error < -p50.tolerance) {
-            let [off, ran, waited] = [-p50.error, ran, waited].map(figure);
-            parts.push(Part::Text(format!(
+        let p50 = &self.compare_metrics()[0];
+        if let Some([ran, waited]) =
+            self.run_and_wait_ms_per_write().filter(|_| p50.median_error < -p50.tolerance)
+        {
+            let [off, ran, waited] = [-p50.median_error, ran, waited].map(format_significant);
+            parts.push(SectionPart::Text(format!(
                 "Simulated writes are {off} ms too fast. In simulation, the store uses no CPU \
                  time beyond what is included in fsyncs, round trips and thread wake-ups. Per \
                  real write, the threads of all members and clients ran for {ran} ms and waited \
@@ -46,11 +50,19 @@ impl PairedRuns {
         parts
     }
 
-    fn table(&self) -> Part {
-        let mut rows =
-            vec![row(["", "real", "simulated", "real spread", "error", "tolerance", "verdict"])];
-        for ((name, unit), metric) in METRICS.iter().zip(self.rows()) {
-            let number = |n: f64| if unit.is_empty() { n.to_string() } else { figure(n) };
+    fn comparison_table(&self) -> SectionPart {
+        let mut rows = vec![table_row([
+            "",
+            "real",
+            "simulated",
+            "real spread",
+            "error",
+            "tolerance",
+            "verdict",
+        ])];
+        for ((name, unit), metric) in METRIC_NAMES_AND_UNITS.iter().zip(self.compare_metrics()) {
+            let number =
+                |n: f64| if unit.is_empty() { n.to_string() } else { format_significant(n) };
             let median_and_range = |values: &[f64]| {
                 format!(
                     "{} ({} to {})",
@@ -64,68 +76,78 @@ impl PairedRuns {
                 format!("{name} {unit}"),
                 median_and_range(&metric.real),
                 median_and_range(&metric.simulated),
-                format!("{:.1}%", percent(metric.spread)),
-                format!("{:+.1}%", percent(metric.error)),
+                format!("{:.1}%", percent(metric.real_spread)),
+                format!("{:+.1}%", percent(metric.median_error)),
                 format!("{:.1}%", percent(metric.tolerance)),
-                if metric.is_within_tolerance() { "within" } else { MISSED }.to_string(),
+                if metric.is_within_tolerance() { "within" } else { MISSED_CELL_TEXT }.to_string(),
             ]);
         }
-        Part::Table(rows, 1)
+        SectionPart::Table(rows, 1)
     }
 }
 
 impl CompareResult {
     /// Lays out the result for the terminal or an HTML report.
-    pub fn layout(&self) -> Layout {
-        let mut layout = Layout::new("compare");
-        let CompareConfig { runs, steady, kills, profile, .. } = &self.config;
-        let missed = self.missed();
-        let total = self.tables.len() * METRICS.len();
-        let tone = if missed == 0 { Tone::Good } else { Tone::Warn };
+    pub fn report_layout(&self) -> ReportDocument {
+        let mut layout = ReportDocument::new("compare");
+        let CompareConfig {
+            runs_per_configuration: runs,
+            steady_duration,
+            leader_kills_per_run,
+            profile,
+            ..
+        } = &self.config;
+        let missed = self.out_of_tolerance_count();
+        let total = self.paired_runs.len() * METRIC_NAMES_AND_UNITS.len();
+        let tone = if missed == 0 { VerdictSeverity::Good } else { VerdictSeverity::Warn };
         layout.verdict =
             Some((tone, format!("{} of {total} metrics within tolerance", total - missed)));
-        let heartbeat = show(self.timing.heartbeat);
-        let election = show_span(self.timing.election);
-        layout.intro(&format!(
+        let heartbeat = show_duration(self.timing.heartbeat);
+        let election = show_duration_range(self.timing.election_timeout);
+        layout.add_intro(&format!(
             "{}, heartbeat {heartbeat}, election timeout {election}, over {}",
             self.load.describe(),
-            self.links.name()
+            self.link_mode.name()
         ));
-        layout.intro(&format!(
+        layout.add_intro(&format!(
             "{}: {}",
             profile.as_deref().unwrap_or("measured"),
             describe_latencies(&self.profile.hardware)
         ));
         if self.config.system.name != STORE.name {
             let word = self.config.system.name;
-            layout.intro(&format!(
+            layout.add_intro(&format!(
                 "The real and simulated runs both use Wavetank's store, configured as in `tune \
                  --for {word}`."
             ));
         }
-        if *runs < MIN_RELIABLE_RUNS || runs * u64::from(*kills) < MIN_RELIABLE_KILLS {
-            layout.intro(&format!(
+        if *runs < MIN_RELIABLE_RUNS || runs * u64::from(*leader_kills_per_run) < MIN_RELIABLE_KILLS
+        {
+            layout.add_intro(&format!(
                 "Too few samples: with fewer than {MIN_RELIABLE_RUNS} runs or {MIN_RELIABLE_KILLS} kills in \
                  total, metrics meet or miss their tolerance by chance."
             ));
         }
-        for table in &self.tables {
-            let heading = match (table.change.syncs.is_zero(), table.change.links.is_zero()) {
-                (true, true) => const { head("baseline") },
-                (false, _) => const { head("slower fsyncs") },
-                (_, false) => const { head("slower links") },
+        for table in &self.paired_runs {
+            let heading = match (
+                table.change_from_baseline.syncs.is_zero(),
+                table.change_from_baseline.links.is_zero(),
+            ) {
+                (true, true) => const { checked_heading("baseline") },
+                (false, _) => const { checked_heading("slower fsyncs") },
+                (_, false) => const { checked_heading("slower links") },
             };
-            layout.section(heading, table.parts());
+            layout.add_section(heading, table.report_parts());
         }
         let method = format!(
             "Each value is the median of {runs} runs, followed by the minimum and maximum. A run \
              first writes for {} to measure latency. It then kills the leader {}; no_leader is \
              the time without a leader per kill. The spread is the mean difference between two \
-             real runs. The tolerance is {BASELINE_TOLERANCE} times the spread for the baseline, and {}% \
+             real runs. The tolerance is {BASELINE_TOLERANCE_FACTOR} times the spread for the baseline, and {}% \
              after a change.",
-            show(*steady),
-            host::human::counted(kills, "times"),
-            100.0 * CHANGE_TOLERANCE
+            show_duration(*steady_duration),
+            host::human::format_count(leader_kills_per_run, "times"),
+            100.0 * CHANGE_TOLERANCE_FRACTION
         );
         let profile_caveat = profile.as_ref().map(|_| {
             "The real members share one disk and have no physical network between them. A \
@@ -133,9 +155,9 @@ impl CompareResult {
              cluster. Omit --profile to measure it."
                 .to_string()
         });
-        layout.section(
-            const { head("method") },
-            [method].into_iter().chain(profile_caveat).map(Part::Text),
+        layout.add_section(
+            const { checked_heading("method") },
+            [method].into_iter().chain(profile_caveat).map(SectionPart::Text),
         );
         layout
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use host::real::Machine;
 use host::{Event, Member, Members};
-use kernel::draw::Draws;
+use kernel::draw::RandomStreams;
 use kernel::outcome::exit;
 use serde::{Deserialize, Serialize};
 
@@ -19,11 +19,11 @@ use kernel::error::Error;
 use kernel::session::Session;
 
 /// The first argument of a member's process.
-pub const COMMAND: &str = "real-member";
+pub const MEMBER_SUBCOMMAND: &str = "real-member";
 
 /// The arguments of a member's process.
 #[derive(Serialize, Deserialize)]
-pub struct MemberSpec {
+pub struct MemberProcessArgs {
     /// The member's id.
     pub me: u64,
     /// The delay added to each fsync.
@@ -33,7 +33,7 @@ pub struct MemberSpec {
 }
 
 /// Builds the member list from two addresses per member: one for peers, then one for clients.
-pub fn members(me: u64, addresses: &[String]) -> Members {
+pub fn members_from_addresses(me: u64, addresses: &[String]) -> Members {
     let member = |(id, pair): (u64, &[String])| Member::new(id, pair[0].as_str(), pair[1].as_str());
     Members { me, all: (1..).zip(addresses.chunks_exact(2)).map(member).collect() }
 }
@@ -54,19 +54,20 @@ fn print_role_change(event: &dyn Event) {
 }
 
 /// Runs the node of the scenario in `dir` until the process is killed.
-pub fn serve(session: &Session, dir: &Path, spec: &MemberSpec) -> Result<(), Error> {
+pub fn member_main(session: &Session, dir: &Path, spec: &MemberProcessArgs) -> Result<(), Error> {
     exit_with_parent();
-    let scenario = session.scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &[])?;
-    let boot = scenario.boot(session.registry, &Draws::new(0)).map_err(Error::data)?;
+    let scenario = session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &[])?;
+    let boot =
+        scenario.boot(session.registry, &RandomStreams::new(0)).map_err(Error::invalid_data)?;
     let name = format!("n{}", spec.me);
     let data_dir = dir.join(&name);
     let failed = |why| Error::io(&data_dir, &why);
     let machine = Machine::builder(&name, data_dir.clone())
         .on_event(print_role_change)
-        .slower_syncs(spec.syncs)
+        .fsync_delay(spec.syncs)
         .start()
         .map_err(failed)?;
-    let node = boot(machine.host(), members(spec.me, &spec.addresses));
+    let node = boot(machine.host(), members_from_addresses(spec.me, &spec.addresses));
     let (result_tx, result_rx) = std::sync::mpsc::channel();
     machine.host().thread("main").spawn("node", async move { drop(result_tx.send(node.await)) });
     let why = result_rx.recv().ok().and_then(Result::err);

@@ -10,43 +10,46 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::probe::link::free_addresses;
+use crate::probe::link::free_loopback_addresses;
 use kernel::error::Error;
 use kernel::session::Session;
 use serde::{Deserialize, Serialize};
 
 /// The /24 prefix of the addresses inside the namespaces.
-const SUBNET: &str = "10.77.0";
+const SUBNET_PREFIX: &str = "10.77.0";
 
 /// How members reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Links {
+pub enum LinkMode {
     /// One network namespace per member, all on one bridge.
     Namespaces,
     /// Ports on 127.0.0.1.
     Loopback,
 }
 
-impl Links {
+impl LinkMode {
     /// Returns the requested mode, or an error if it is unavailable. By default, uses namespaces if
     /// they work, and otherwise loopback.
-    pub(crate) fn choose(session: &Session, requested: Option<Links>) -> Result<Links, Error> {
-        if requested == Some(Links::Loopback) {
-            return Ok(Links::Loopback);
+    pub(crate) fn choose(
+        session: &Session,
+        requested: Option<LinkMode>,
+    ) -> Result<LinkMode, Error> {
+        if requested == Some(LinkMode::Loopback) {
+            return Ok(LinkMode::Loopback);
         }
         let script = "ip link add name hub type bridge && ip link add name one type veth peer name two && \
                       nsenter --target $$ --net true";
         match (
-            run_command(Links::Namespaces.isolated_command("sh").args(["-c", script])),
+            run_checked(LinkMode::Namespaces.isolated_command("sh").args(["-c", script])),
             requested,
         ) {
-            (Ok(()), _) => Ok(Links::Namespaces),
+            (Ok(()), _) => Ok(LinkMode::Namespaces),
             (Err(why), Some(_)) => Err(Error::io(Path::new("--links namespaces"), &why)),
             (Err(why), None) => {
-                session.note(&format!(
+                session.emit_diagnostic(&format!(
                     "network namespaces are unavailable, so members use loopback: {why}\n"
                 ));
-                Ok(Links::Loopback)
+                Ok(LinkMode::Loopback)
             }
         }
     }
@@ -54,15 +57,15 @@ impl Links {
     /// The mode's name, as `--links` accepts it.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Links::Namespaces => "namespaces",
-            Links::Loopback => "loopback",
+            LinkMode::Namespaces => "namespaces",
+            LinkMode::Loopback => "loopback",
         }
     }
 
     /// Returns a command that runs `program` in a new network namespace, or directly in loopback
     /// mode.
     pub(crate) fn isolated_command(self, program: impl AsRef<OsStr>) -> Command {
-        if self == Links::Loopback {
+        if self == LinkMode::Loopback {
             return Command::new(program);
         }
         let mut command = Command::new("unshare");
@@ -73,7 +76,7 @@ impl Links {
 }
 
 /// Runs a command. If it fails, the error contains its stderr.
-fn run_command(command: &mut Command) -> io::Result<()> {
+fn run_checked(command: &mut Command) -> io::Result<()> {
     let why = match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_string(),
@@ -83,7 +86,7 @@ fn run_command(command: &mut Command) -> io::Result<()> {
 }
 
 /// The members' addresses and network namespaces.
-pub struct Network {
+pub struct MemberNetwork {
     /// The peer address and then the client address of each member.
     pub addresses: Vec<String>,
     /// The IP address at which all members can reach this process.
@@ -93,27 +96,27 @@ pub struct Network {
     namespace_holders: Vec<Child>,
 }
 
-impl Network {
+impl MemberNetwork {
     /// Sets up the network for `members` members. This process must have been started by
-    /// [`Links::isolated_command`].
-    pub fn new(links: Links, members: usize) -> io::Result<Network> {
-        if links == Links::Loopback {
-            return Ok(Network {
-                addresses: free_addresses(2 * members)?,
+    /// [`LinkMode::isolated_command`].
+    pub fn new(links: LinkMode, members: usize) -> io::Result<MemberNetwork> {
+        if links == LinkMode::Loopback {
+            return Ok(MemberNetwork {
+                addresses: free_loopback_addresses(2 * members)?,
                 bridge_ip: "127.0.0.1".into(),
                 namespace_holders: Vec::new(),
             });
         }
-        let mut network = Network {
+        let mut network = MemberNetwork {
             addresses: Vec::new(),
-            bridge_ip: format!("{SUBNET}.254"),
+            bridge_ip: format!("{SUBNET_PREFIX}.254"),
             namespace_holders: Vec::new(),
         };
-        let ip = |mut command: Command, line: &str| run_command(command.args(line.split(' ')));
+        let ip = |mut command: Command, line: &str| run_checked(command.args(line.split(' ')));
         for line in [
             "link set lo up",
             "link add name hub up type bridge",
-            &format!("address add {SUBNET}.254/24 dev hub"),
+            &format!("address add {SUBNET_PREFIX}.254/24 dev hub"),
         ] {
             ip(Command::new("ip"), line)?;
         }
@@ -132,17 +135,21 @@ impl Network {
             );
             network.namespace_holders.push(holder);
             ip(Command::new("ip"), &add_veth)?;
-            for line in ["link set eth0 up", &format!("address add {SUBNET}.{n}/24 dev eth0")] {
-                ip(network.command_in(n - 1, "ip"), line)?;
+            for line in
+                ["link set eth0 up", &format!("address add {SUBNET_PREFIX}.{n}/24 dev eth0")]
+            {
+                ip(network.command_in_namespace(n - 1, "ip"), line)?;
             }
-            network.addresses.extend([7000, 8000].map(|port| format!("{SUBNET}.{n}:{port}")));
+            network
+                .addresses
+                .extend([7000, 8000].map(|port| format!("{SUBNET_PREFIX}.{n}:{port}")));
         }
         Ok(network)
     }
 
     /// Returns a command that runs `program` in the namespace of `member`, which is a zero-based
     /// index.
-    pub fn command_in(&self, member: usize, program: impl AsRef<OsStr>) -> Command {
+    pub fn command_in_namespace(&self, member: usize, program: impl AsRef<OsStr>) -> Command {
         let Some(holder) = self.namespace_holders.get(member) else { return Command::new(program) };
         let mut command = Command::new("nsenter");
         command.args(["--net", "--target", &holder.id().to_string()]).arg(program);

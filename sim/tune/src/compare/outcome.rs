@@ -3,50 +3,50 @@
 //! spread in the baseline, and a quarter of the real value after a change.
 
 use kernel::outcome::exit;
-use kernel::study::column::figure;
+use kernel::study::column::format_significant;
 
 use super::config::CompareConfig;
-use super::network::Links;
-use super::script::{Change, RunMetrics};
-use crate::machine::Load;
-use crate::machine::constants::Constants;
-use crate::systems::Timing;
+use super::network::LinkMode;
+use super::script::{AddedDelays, RunMetrics};
+use crate::machine::ClusterLoad;
+use crate::machine::constants::ProfileConstants;
+use crate::systems::RaftTiming;
 
 /// The tolerance in the baseline, as a multiple of the spread.
-pub const BASELINE_TOLERANCE: f64 = 1.5;
+pub const BASELINE_TOLERANCE_FACTOR: f64 = 1.5;
 /// The tolerance after a change, as a fraction of the real value.
-pub const CHANGE_TOLERANCE: f64 = 0.25;
+pub const CHANGE_TOLERANCE_FRACTION: f64 = 0.25;
 
 /// The result of a comparison.
 pub struct CompareResult {
     pub(super) config: CompareConfig,
     /// The load, with the write rate that the clients were actually set to.
-    pub(super) load: Load,
+    pub(super) load: ClusterLoad,
     /// The members' heartbeat interval and election timeout.
-    pub(super) timing: Timing,
-    pub(super) links: Links,
+    pub(super) timing: RaftTiming,
+    pub(super) link_mode: LinkMode,
     /// The profile that the predictions are based on.
-    pub(super) profile: Constants,
+    pub(super) profile: ProfileConstants,
     /// The baseline, followed by each change.
-    pub(super) tables: Vec<PairedRuns>,
+    pub(super) paired_runs: Vec<PairedRuns>,
 }
 
 impl CompareResult {
     /// Whether the comparison was stopped before its first table was complete.
     pub fn is_empty(&self) -> bool {
-        self.tables.is_empty()
+        self.paired_runs.is_empty()
     }
 
     /// Returns 0 if every metric is within its tolerance.
     pub fn exit_code(&self) -> i32 {
-        if self.missed() == 0 { exit::OK } else { exit::NOT_SHOWN }
+        if self.out_of_tolerance_count() == 0 { exit::OK } else { exit::NOT_SHOWN }
     }
 
     /// The number of metrics that are outside their tolerance.
-    pub(super) fn missed(&self) -> usize {
-        self.tables
+    pub(super) fn out_of_tolerance_count(&self) -> usize {
+        self.paired_runs
             .iter()
-            .flat_map(PairedRuns::rows)
+            .flat_map(PairedRuns::compare_metrics)
             .filter(|row| !row.is_within_tolerance())
             .count()
     }
@@ -55,7 +55,7 @@ impl CompareResult {
 /// The real and the simulated runs of one configuration.
 pub struct PairedRuns {
     /// How the configuration differs from the baseline.
-    pub change: Change,
+    pub change_from_baseline: AddedDelays,
     /// The runs of real processes.
     pub real: Vec<RunMetrics>,
     /// One run per seed, starting at seed 0.
@@ -67,21 +67,21 @@ pub struct MetricComparison {
     pub real: Vec<f64>,
     pub simulated: Vec<f64>,
     /// The mean difference between two real runs.
-    pub spread: f64,
+    pub real_spread: f64,
     /// The simulated median minus the real median.
-    pub error: f64,
-    /// The largest acceptable absolute `error`.
+    pub median_error: f64,
+    /// The largest acceptable absolute `median_error`.
     pub tolerance: f64,
 }
 
 impl MetricComparison {
     pub fn is_within_tolerance(&self) -> bool {
-        self.error.abs() <= self.tolerance
+        self.median_error.abs() <= self.tolerance
     }
 }
 
 /// Returns the sorted values of the metric at `index` in `runs`.
-fn column(runs: &[RunMetrics], index: usize) -> Vec<f64> {
+fn sorted_metric_values(runs: &[RunMetrics], index: usize) -> Vec<f64> {
     sorted(runs.iter().map(|run| run.figures[index]).collect())
 }
 
@@ -95,43 +95,44 @@ pub fn median(sorted: &[f64]) -> f64 {
 }
 
 /// Summarises the medians of `runs` in one line.
-pub fn summary_line(runs: &[RunMetrics]) -> String {
-    let [p50, p99, no_leader] = [0, 1, 2].map(|index| figure(median(&column(runs, index))));
+pub fn format_medians(runs: &[RunMetrics]) -> String {
+    let [p50, p99, no_leader] =
+        [0, 1, 2].map(|index| format_significant(median(&sorted_metric_values(runs, index))));
     format!("write p50 {p50} ms, p99 {p99} ms, no leader {no_leader} ms")
 }
 
 impl PairedRuns {
-    pub fn rows(&self) -> [MetricComparison; 5] {
+    pub fn compare_metrics(&self) -> [MetricComparison; 5] {
         std::array::from_fn(|index| {
-            let real = column(&self.real, index);
-            let simulated = column(&self.simulated, index);
+            let real = sorted_metric_values(&self.real, index);
+            let simulated = sorted_metric_values(&self.simulated, index);
             let total_difference: f64 =
                 real.iter().flat_map(|a| real.iter().map(move |b| (a - b).abs())).sum();
-            let spread = total_difference / (real.len() * (real.len() - 1)) as f64;
-            let tolerance = if self.change == Change::default() {
-                BASELINE_TOLERANCE * spread
+            let real_spread = total_difference / (real.len() * (real.len() - 1)) as f64;
+            let tolerance = if self.change_from_baseline == AddedDelays::default() {
+                BASELINE_TOLERANCE_FACTOR * real_spread
             } else {
-                CHANGE_TOLERANCE * median(&real)
+                CHANGE_TOLERANCE_FRACTION * median(&real)
             };
             MetricComparison {
-                error: median(&simulated) - median(&real),
+                median_error: median(&simulated) - median(&real),
                 real,
                 simulated,
-                spread,
+                real_spread,
                 tolerance,
             }
         })
     }
 
     /// Returns the median writes per second, as `[real, simulated]`.
-    pub fn rates(&self) -> [f64; 2] {
+    pub fn median_write_rates(&self) -> [f64; 2] {
         [&self.real, &self.simulated]
             .map(|runs| median(&sorted(runs.iter().map(|run| run.rate).collect())))
     }
 
     /// Returns the median milliseconds per real write that threads ran, and that they waited for a
     /// core.
-    pub fn cores_ms(&self) -> Option<[f64; 2]> {
+    pub fn run_and_wait_ms_per_write(&self) -> Option<[f64; 2]> {
         let all: Vec<[f64; 2]> = self.real.iter().map(|run| run.cores_ms).collect::<Option<_>>()?;
         Some([0, 1].map(|index| median(&sorted(all.iter().map(|times| times[index]).collect()))))
     }
@@ -149,14 +150,14 @@ mod tests {
         let run = |figures| RunMetrics { figures, ..RunMetrics::default() };
         let real = [[98.0; 5], [104.0; 5], [100.0; 5]].map(run).to_vec();
         let simulated = vec![run([94.0, 106.1, 125.0, 74.0, 100.0])];
-        let mut runs = PairedRuns { change: Change::default(), real, simulated };
+        let mut runs = PairedRuns { change_from_baseline: AddedDelays::default(), real, simulated };
         assert_eq!(
-            runs.rows().map(|row| row.is_within_tolerance()),
+            runs.compare_metrics().map(|row| row.is_within_tolerance()),
             [true, false, false, false, true]
         );
-        runs.change.syncs = Duration::from_millis(8);
+        runs.change_from_baseline.syncs = Duration::from_millis(8);
         assert_eq!(
-            runs.rows().map(|row| row.is_within_tolerance()),
+            runs.compare_metrics().map(|row| row.is_within_tolerance()),
             [true, true, true, false, true]
         );
     }

@@ -17,48 +17,48 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use host::real::Machine;
-use host::unit::{nanos, show};
+use host::unit::{nanos, show_duration};
 use host::{Event, Mutex};
-use kernel::event::{ClientEvent, OpEnd};
+use kernel::event::{ClientEvent, OpOutcome};
 use kernel::json;
 use kernel::outcome::exit;
-use kernel::parallel::Stop;
+use kernel::parallel::ShouldStopFn;
 use kernel::scenario::Scenario;
 use kernel::workload::Client;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
-use super::cores::ThreadTimes;
-use super::member::{self, MemberSpec, exit_with_parent, members};
-use super::network::{Links, Network};
-use super::relay::relay;
-use super::script::{Change, RunMetrics, SCENARIO_FILE, Script};
+use super::cores::ThreadCpuTimes;
+use super::member::{self, MemberProcessArgs, exit_with_parent, members_from_addresses};
+use super::network::{LinkMode, MemberNetwork};
+use super::relay::start_delay_proxy;
+use super::script::{AddedDelays, RunMetrics, RunSchedule, SCENARIO_FILE};
 use crate::machine::shape::{P50, P99};
-use crate::probe::samples::Samples;
+use crate::probe::samples::LatencySamples;
 use kernel::error::Error;
 use kernel::session::Session;
 use report::progress::with_periodic_updates;
-use report::terminal::out;
+use report::terminal::print_stdout;
 
 /// The first argument of a real run's process.
-pub const COMMAND: &str = "real-run";
+pub const REAL_RUN_SUBCOMMAND: &str = "real-run";
 
 /// The arguments of a real run's process.
 #[derive(Serialize, Deserialize)]
-pub struct RealRun {
-    pub script: Script,
-    pub change: Change,
+pub struct RealRunArgs {
+    pub script: RunSchedule,
+    pub change: AddedDelays,
     /// How the members are connected.
-    pub between: Links,
+    pub between: LinkMode,
 }
 
-impl RealRun {
+impl RealRunArgs {
     /// Runs the scenario in `dir` in a child process. The child and all its members have exited
     /// when this returns.
-    pub fn run_in_child(&self, dir: &Path, stop: Stop<'_>) -> Result<RunMetrics, Error> {
+    pub fn run_in_child(&self, dir: &Path, stop: ShouldStopFn<'_>) -> Result<RunMetrics, Error> {
         let failed = |why| Error::io(Path::new("real run"), &why);
         let mut command = self.between.isolated_command(std::env::current_exe().map_err(failed)?);
-        command.arg(COMMAND).arg(dir).arg(json::to_string(self));
+        command.arg(REAL_RUN_SUBCOMMAND).arg(dir).arg(json::to_string(self));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.process_group(0).spawn().map_err(failed)?;
         let mut child_stdin = child.stdin.take();
@@ -72,39 +72,39 @@ impl RealRun {
 }
 
 /// The write latencies and leadership changes observed so far in the run.
-struct Observations {
+struct RealRunObservations {
     /// The start times of the writes in flight, by operation id.
-    in_flight: BTreeMap<u64, Instant>,
-    writes_ns: Vec<u64>,
+    write_start_times: BTreeMap<u64, Instant>,
+    write_latencies_ns: Vec<u64>,
     leader: Option<usize>,
     /// When the last leader was lost. `None` while there is a leader, and before the first one.
     leaderless_since: Option<Instant>,
     leaderless_total: Duration,
     /// The terms that had a candidate, as the candidates printed them.
-    terms: BTreeSet<String>,
+    terms_with_candidate: BTreeSet<String>,
 }
 
-static OBSERVED: Mutex<Observations> = Mutex::new(Observations::EMPTY);
+static OBSERVATIONS: Mutex<RealRunObservations> = Mutex::new(RealRunObservations::EMPTY);
 
-impl Observations {
-    const EMPTY: Observations = Observations {
-        in_flight: BTreeMap::new(),
-        writes_ns: Vec::new(),
+impl RealRunObservations {
+    const EMPTY: RealRunObservations = RealRunObservations {
+        write_start_times: BTreeMap::new(),
+        write_latencies_ns: Vec::new(),
         leader: None,
         leaderless_since: None,
         leaderless_total: Duration::ZERO,
-        terms: BTreeSet::new(),
+        terms_with_candidate: BTreeSet::new(),
     };
 
     /// Records a role change that `member` printed. For a member that was killed, `line` is `dead`.
-    fn record_role(&mut self, member: usize, line: &str, now: Instant) {
+    fn record_role_change(&mut self, member: usize, line: &str, now: Instant) {
         match line.split_once(' ') {
             Some(("leader", _)) => {
                 self.leader = Some(member);
                 self.leaderless_total +=
                     self.leaderless_since.take().map_or(Duration::ZERO, |since| now - since);
             }
-            Some(("candidate", term)) => drop(self.terms.insert(term.to_string())),
+            Some(("candidate", term)) => drop(self.terms_with_candidate.insert(term.to_string())),
             _ if self.leader == Some(member) => {
                 (self.leader, self.leaderless_since) = (None, Some(now))
             }
@@ -115,83 +115,84 @@ impl Observations {
 
 fn record_client_event(event: &dyn Event) {
     let now = Instant::now();
-    let mut observed = OBSERVED.lock();
+    let mut observed = OBSERVATIONS.lock();
     match (event as &dyn Any).downcast_ref() {
-        Some(ClientEvent::Invoked { op, .. }) => drop(observed.in_flight.insert(*op, now)),
-        Some(ClientEvent::Returned { op, end: OpEnd::Ok, .. }) => {
-            let latency = observed.in_flight.remove(op).map(|started| nanos(now - started));
-            observed.writes_ns.extend(latency);
+        Some(ClientEvent::Invoked { op, .. }) => drop(observed.write_start_times.insert(*op, now)),
+        Some(ClientEvent::Returned { op, end: OpOutcome::Ok, .. }) => {
+            let latency = observed.write_start_times.remove(op).map(|started| nanos(now - started));
+            observed.write_latencies_ns.extend(latency);
         }
         _ => {}
     }
 }
 
 /// The entry point of a real run's process: performs the run and prints its metrics.
-pub fn serve(session: &Session, dir: &Path, spec: &RealRun) -> Result<(), Error> {
+pub fn real_run_main(session: &Session, dir: &Path, spec: &RealRunArgs) -> Result<(), Error> {
     exit_with_parent();
     // Raise the fd limit, because each client is a separate `Machine` with its own fds.
     let hard_limit = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: hard_limit, maximum: hard_limit });
-    let scenario = session.scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &[])?;
-    let metrics = run(dir, spec, &scenario).map_err(|why| Error::new(exit::IO, why.to_string()))?;
-    out(&json::line(&metrics));
+    let scenario = session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &[])?;
+    let metrics = run_real_cluster(dir, spec, &scenario)
+        .map_err(|why| Error::new(exit::IO, why.to_string()))?;
+    print_stdout(&json::to_json_line(&metrics));
     Ok(())
 }
 
-fn run(dir: &Path, spec: &RealRun, scenario: &Scenario) -> io::Result<RunMetrics> {
+fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::Result<RunMetrics> {
     let script = spec.script;
     let count = scenario.cluster.hosts as usize;
-    let network = Network::new(spec.between, count)?;
+    let network = MemberNetwork::new(spec.between, count)?;
     let advertise = |address: &String| match spec.change.links {
         Duration::ZERO => Ok(address.clone()),
-        delay => relay(&network.bridge_ip, address.clone(), delay),
+        delay => start_delay_proxy(&network.bridge_ip, address.clone(), delay),
     };
     let advertised: Vec<String> =
         network.addresses.iter().map(advertise).collect::<io::Result<_>>()?;
-    let start = |member| start(dir, spec, &network, &advertised, member);
+    let start = |member| spawn_member(dir, spec, &network, &advertised, member);
     let mut running: Vec<Child> = (0..count).map(start).collect::<io::Result<_>>()?;
     let workload = &scenario.workloads[0];
     let machine =
         |number| Machine::diskless(&format!("c{number}")).on_event(record_client_event).start();
     let clients: Vec<Machine> = (1..=workload.clients()).map(machine).collect::<io::Result<_>>()?;
     let load = workload.start();
-    thread::sleep(script.boot());
+    thread::sleep(script.boot_time());
     let processes: Vec<u32> = running.iter().map(Child::id).chain([std::process::id()]).collect();
-    let idle = ThreadTimes::read(&processes);
+    let idle = ThreadCpuTimes::read(&processes);
     let load_start = Instant::now();
     let sleep_until = |time: Duration| thread::sleep(time.saturating_sub(load_start.elapsed()));
     for (number, machine) in (0..).zip(&clients) {
-        let client = Client::real(machine.host(), members(0, &advertised), number);
+        let client = Client::real(machine.host(), members_from_addresses(0, &advertised), number);
         machine.host().thread("main").spawn("load", load.clone().load(client));
     }
     sleep_until(script.steady);
-    let steady = std::mem::take(&mut OBSERVED.lock().writes_ns);
-    let cores_ns = ThreadTimes::read(&processes).since(&idle);
-    let writes = Samples::new(&steady).ok_or_else(|| {
-        let steady = show(script.steady);
+    let steady = std::mem::take(&mut OBSERVATIONS.lock().write_latencies_ns);
+    let cores_ns = ThreadCpuTimes::read(&processes).run_and_wait_ns_since(&idle);
+    let writes = LatencySamples::new(&steady).ok_or_else(|| {
+        let steady = show_duration(script.steady);
         let hint = "try a longer election timeout with --now, or a lower --rate";
         io::Error::other(format!("no write was acknowledged in {steady}; {hint}"))
     })?;
     let mut kills = 0;
     for number in 0..script.kills {
         sleep_until(script.kill_time(number));
-        let Some(leader) = OBSERVED.lock().leader else { continue };
+        let Some(leader) = OBSERVATIONS.lock().leader else { continue };
         kills += 1;
-        OBSERVED.lock().record_role(leader, "dead", Instant::now());
-        kill(&mut running[leader])?;
+        OBSERVATIONS.lock().record_role_change(leader, "dead", Instant::now());
+        kill_member(&mut running[leader])?;
         sleep_until(script.kill_time(number) + script.downtime());
         running[leader] = start(leader)?;
     }
-    sleep_until(script.duration());
+    sleep_until(script.load_duration());
     let (no_leader, elections) = {
-        let observed = OBSERVED.lock();
+        let observed = OBSERVATIONS.lock();
         (
             observed.leaderless_total
                 + observed.leaderless_since.map_or(Duration::ZERO, |since| since.elapsed()),
-            observed.terms.len(),
+            observed.terms_with_candidate.len(),
         )
     };
-    running.iter_mut().try_for_each(kill)?;
+    running.iter_mut().try_for_each(kill_member)?;
     let mut log_bytes = 0;
     for data_dir in (1..=count).map(|n| dir.join(format!("n{n}"))) {
         let sizes = fs::read_dir(data_dir.join("wal"))?.map(|entry| Ok(entry?.metadata()?.len()));
@@ -211,34 +212,34 @@ fn run(dir: &Path, spec: &RealRun, scenario: &Scenario) -> io::Result<RunMetrics
 
 /// Starts a member. It listens on its addresses in `network`, and connects to the other members at
 /// their `advertised` addresses.
-fn start(
+fn spawn_member(
     dir: &Path,
-    spec: &RealRun,
-    network: &Network,
+    spec: &RealRunArgs,
+    network: &MemberNetwork,
     advertised: &[String],
     member: usize,
 ) -> io::Result<Child> {
     let address = |index: usize| {
         if index / 2 == member { &network.addresses[index] } else { &advertised[index] }
     };
-    let mut command = network.command_in(member, std::env::current_exe()?);
-    let member_spec = MemberSpec {
+    let mut command = network.command_in_namespace(member, std::env::current_exe()?);
+    let member_spec = MemberProcessArgs {
         me: member as u64 + 1,
         syncs: spec.change.syncs,
         addresses: (0..advertised.len()).map(address).cloned().collect(),
     };
-    command.arg(member::COMMAND).arg(dir).arg(json::to_string(&member_spec));
+    command.arg(member::MEMBER_SUBCOMMAND).arg(dir).arg(json::to_string(&member_spec));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let lines = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
     thread::spawn(move || {
-        lines.for_each(|line| OBSERVED.lock().record_role(member, &line, Instant::now()))
+        lines.for_each(|line| OBSERVATIONS.lock().record_role_change(member, &line, Instant::now()))
     });
     Ok(child)
 }
 
 /// Kills a member with SIGKILL. Fails if the member has already exited, since that invalidates the
 /// run.
-fn kill(member: &mut Child) -> io::Result<()> {
+fn kill_member(member: &mut Child) -> io::Result<()> {
     if let Some(status) = member.try_wait()? {
         return Err(io::Error::other(format!("a member exited unexpectedly ({status})")));
     }
@@ -252,7 +253,7 @@ mod tests {
 
     #[test]
     fn leaderless_time_runs_from_losing_a_leader_to_electing_the_next() {
-        let mut observed = Observations::EMPTY;
+        let mut observed = RealRunObservations::EMPTY;
         let start = Instant::now();
         for (ms, member, line) in [
             (0, 0, "candidate term 1"),
@@ -264,10 +265,14 @@ mod tests {
             (400, 2, "candidate term 3"),
             (410, 2, "leader term 3"),
         ] {
-            observed.record_role(member, line, start + Duration::from_millis(ms));
+            observed.record_role_change(member, line, start + Duration::from_millis(ms));
         }
         assert_eq!(
-            (observed.leaderless_total.as_millis(), observed.terms.len(), observed.leader),
+            (
+                observed.leaderless_total.as_millis(),
+                observed.terms_with_candidate.len(),
+                observed.leader
+            ),
             (310, 3, Some(2))
         );
     }

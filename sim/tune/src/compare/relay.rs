@@ -15,19 +15,19 @@ const MAX_BUFFERED_READS: usize = 4_096;
 
 /// Starts a proxy on `host` that forwards to `to` for the lifetime of the process. Returns the
 /// proxy's address.
-pub fn relay(host: &str, to: String, delay: Duration) -> io::Result<String> {
+pub fn start_delay_proxy(host: &str, to: String, delay: Duration) -> io::Result<String> {
     let listener = TcpListener::bind((host, 0))?;
     let address = listener.local_addr()?.to_string();
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let to = to.clone();
-            thread::spawn(move || connect(&client, &to, delay));
+            thread::spawn(move || proxy_connection(&client, &to, delay));
         }
     });
     Ok(address)
 }
 
-fn connect(client: &TcpStream, to: &str, delay: Duration) -> io::Result<()> {
+fn proxy_connection(client: &TcpStream, to: &str, delay: Duration) -> io::Result<()> {
     thread::sleep(delay);
     let server = TcpStream::connect(to);
     thread::sleep(delay);
@@ -35,13 +35,13 @@ fn connect(client: &TcpStream, to: &str, delay: Duration) -> io::Result<()> {
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     thread::scope(|scope| {
-        scope.spawn(|| forward(client, &server, delay));
-        forward(&server, client, delay);
+        scope.spawn(|| forward_with_delay(client, &server, delay));
+        forward_with_delay(&server, client, delay);
     });
     Ok(())
 }
 
-fn forward(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
+fn forward_with_delay(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
     let (sender, delayed) = sync_channel::<(Instant, Vec<u8>)>(MAX_BUFFERED_READS);
     thread::scope(|scope| {
         scope.spawn(move || {

@@ -8,189 +8,239 @@ use host::unit::Size;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::outcome::exit;
-use kernel::parallel::Stop;
+use kernel::parallel::ShouldStopFn;
 use kernel::session::Session;
 
 use super::config::CompareConfig;
-use super::network::Links;
-use super::outcome::{CompareResult, PairedRuns, summary_line};
-use super::real::RealRun;
-use super::script::{Change, RunMetrics, SCENARIO_FILE, Script};
-use crate::machine::constants::Constants;
+use super::network::LinkMode;
+use super::outcome::{CompareResult, PairedRuns, format_medians};
+use super::real::RealRunArgs;
+use super::script::{AddedDelays, RunMetrics, RunSchedule, SCENARIO_FILE};
+use crate::machine::constants::ProfileConstants;
 use crate::machine::load::require_store_node;
-use crate::machine::{Load, MachineSpec};
-use crate::probe::disk::Scratch;
-use crate::probe::link::{Echo, free_addresses};
-use crate::probe::survey::{Survey, SurveyConfig};
-use crate::systems::Timing;
+use crate::machine::{ClusterLoad, MachineSpec};
+use crate::probe::disk::ScratchDir;
+use crate::probe::link::{EchoServer, free_loopback_addresses};
+use crate::probe::survey::{HostMeasurements, MeasurementConfig};
+use crate::systems::RaftTiming;
 
 /// The maximum number of bytes that each measurement may write.
-const PROBE_BYTES: Size = Size(320_000_000);
+const MAX_PROBE_WRITE_BYTES: Size = Size(320_000_000);
 
 /// A comparison whose options have been validated.
 ///
 /// Real runs re-execute this program, whose `main` must call
-/// [`serve_if_child`](super::serve_if_child).
-pub struct Comparison<'a> {
+/// [`run_if_child_process`](super::run_if_child_process).
+pub struct RealVsSimComparison<'a> {
     session: &'a Session,
     config: CompareConfig,
-    timing: Timing,
-    profile: Constants,
-    links: Links,
-    dir: PathBuf,
+    timing: RaftTiming,
+    profile: ProfileConstants,
+    link_mode: LinkMode,
+    log_dir: PathBuf,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> RealVsSimComparison<'a> {
     /// Validates `config`, and chooses how the members are connected.
-    pub fn new(session: &'a Session, config: CompareConfig) -> Result<Comparison<'a>, Error> {
+    pub fn new(
+        session: &'a Session,
+        config: CompareConfig,
+    ) -> Result<RealVsSimComparison<'a>, Error> {
         require_store_node(session)?;
-        let timing = (config.system.store_timing)(config.system.current_timing(&config.now)?);
+        let timing = (config.system.to_store_timing)(
+            config.system.parse_current_timing(&config.current_settings)?,
+        );
         let machine = MachineSpec { profile: config.profile.clone(), ..MachineSpec::default() }
-            .constants(session)?;
-        let links = Links::choose(session, config.links)?;
-        let dir = config.dir.clone().unwrap_or_else(|| session.state_dir("compare"));
-        if config.dir.is_none() {
-            std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
+            .load_constants(session)?;
+        let link_mode = LinkMode::choose(session, config.link_mode)?;
+        let log_dir = config.log_dir.clone().unwrap_or_else(|| session.state_dir("compare"));
+        if config.log_dir.is_none() {
+            std::fs::create_dir_all(&log_dir).map_err(|why| Error::io(&log_dir, &why))?;
         }
-        Ok(Comparison { session, config, timing, profile: machine, links, dir })
+        Ok(RealVsSimComparison { session, config, timing, profile: machine, link_mode, log_dir })
     }
 
     /// The directory in which the members' logs are written.
-    pub fn directory(&self) -> &Path {
-        &self.dir
+    pub fn log_dir(&self) -> &Path {
+        &self.log_dir
     }
 
     /// Runs all configurations. If `stop` interrupts it, the result contains the tables that were
     /// complete.
-    pub fn run(self, stop: Stop<'_>) -> Result<CompareResult, Error> {
-        let Comparison { session, config, timing, profile: mut machine, links, dir } = self;
-        let script =
-            Script { steady: config.steady, election: timing.election.max, kills: config.kills };
+    pub fn run(self, stop: ShouldStopFn<'_>) -> Result<CompareResult, Error> {
+        let RealVsSimComparison {
+            session,
+            config,
+            timing,
+            profile: mut machine,
+            link_mode,
+            log_dir,
+        } = self;
+        let script = RunSchedule {
+            steady: config.steady_duration,
+            election: timing.election_timeout.max,
+            kills: config.leader_kills_per_run,
+        };
         let load = config.load;
-        let logs = load.members * load.rate * load.value.0 * (script.duration().as_secs() + 1);
-        let scratch =
-            Scratch::create_in(&dir, Size(PROBE_BYTES.0 + logs), "--value, --rate or --steady")?;
+        let logs = load.member_count
+            * load.writes_per_sec
+            * load.value_size.0
+            * (script.load_duration().as_secs() + 1);
+        let scratch = ScratchDir::create_in(
+            &log_dir,
+            Size(MAX_PROBE_WRITE_BYTES.0 + logs),
+            "--value, --rate or --steady",
+        )?;
         // Use the same clients in every configuration, sized for the slowest one.
         let slowest =
-            Change { syncs: config.slower_syncs, links: config.slower_links }.apply_to(&machine);
-        let clients = load.clients(&slowest.hardware);
+            AddedDelays { syncs: config.added_fsync_delay, links: config.added_link_delay }
+                .apply_to(&machine);
+        let clients = load.client_pacing(&slowest.hardware);
         write_atomically(
             &scratch.path.join(SCENARIO_FILE),
-            &script.scenario(&load, clients, config.system, timing),
+            &script.scenario_toml(&load, clients, config.system, timing),
         )?;
-        let mut tables = Vec::new();
-        let result = Runner { session, config: &config, scratch, script, links, stop }
-            .run_all(&mut machine, &mut tables);
+        let mut paired_runs = Vec::new();
+        let result = ComparisonRunner {
+            session,
+            config: &config,
+            scratch,
+            script,
+            link_mode,
+            should_stop: stop,
+        }
+        .run_all_configurations(&mut machine, &mut paired_runs);
         if !stop() {
             result?;
         }
-        let load = Load { rate: clients.rate, ..load };
-        Ok(CompareResult { config, load, timing, links, profile: machine, tables })
+        let load = ClusterLoad { writes_per_sec: clients.total_writes_per_sec, ..load };
+        Ok(CompareResult { config, load, timing, link_mode, profile: machine, paired_runs })
     }
 }
 
 /// The shared state of a comparison in progress.
-struct Runner<'a> {
+struct ComparisonRunner<'a> {
     session: &'a Session,
     config: &'a CompareConfig,
-    scratch: Scratch,
-    script: Script,
-    links: Links,
-    stop: Stop<'a>,
+    scratch: ScratchDir,
+    script: RunSchedule,
+    link_mode: LinkMode,
+    should_stop: ShouldStopFn<'a>,
 }
 
-impl Runner<'_> {
+impl ComparisonRunner<'_> {
     /// Runs the baseline and then each change, and appends each completed table to `tables`.
-    fn run_all(&self, machine: &mut Constants, tables: &mut Vec<PairedRuns>) -> Result<(), Error> {
+    fn run_all_configurations(
+        &self,
+        machine: &mut ProfileConstants,
+        tables: &mut Vec<PairedRuns>,
+    ) -> Result<(), Error> {
         let config = self.config;
-        let baseline = Change::default();
+        let baseline = AddedDelays::default();
         let mut changes = vec![
-            Change { syncs: config.slower_syncs, ..baseline },
-            Change { links: config.slower_links, ..baseline },
+            AddedDelays { syncs: config.added_fsync_delay, ..baseline },
+            AddedDelays { links: config.added_link_delay, ..baseline },
         ];
         changes.retain(|change| *change != baseline);
-        let runs = (1 + changes.len() as u64) * config.runs;
-        let secs_per_run = (self.script.boot() + self.script.duration()).as_secs() + 1;
-        self.session.note(&format!(
+        let runs = (1 + changes.len() as u64) * config.runs_per_configuration;
+        let secs_per_run = (self.script.boot_time() + self.script.load_duration()).as_secs() + 1;
+        self.session.emit_diagnostic(&format!(
             "{runs} real runs of {secs_per_run} s each, about {} min in total\n",
             (runs * secs_per_run).div_ceil(60)
         ));
         self.write_profile(machine)?;
         let real = match config.profile {
-            Some(_) => self.real_runs(baseline)?,
+            Some(_) => self.run_all_real(baseline)?,
             None => self.probe_and_run_baseline(machine)?,
         };
-        tables.push(PairedRuns { change: baseline, real, simulated: self.simulate(machine)? });
-        for change in changes {
-            let simulated = self.simulate(&change.apply_to(machine))?;
-            self.session.note(&format!(
+        tables.push(PairedRuns {
+            change_from_baseline: baseline,
+            real,
+            simulated: self.run_all_simulated(machine)?,
+        });
+        for change_from_baseline in changes {
+            let simulated = self.run_all_simulated(&change_from_baseline.apply_to(machine))?;
+            self.session.emit_diagnostic(&format!(
                 "{}: predicted {}\n",
-                change.describe(),
-                summary_line(&simulated)
+                change_from_baseline.describe(),
+                format_medians(&simulated)
             ));
-            tables.push(PairedRuns { change, real: self.real_runs(change)?, simulated });
+            tables.push(PairedRuns {
+                change_from_baseline,
+                real: self.run_all_real(change_from_baseline)?,
+                simulated,
+            });
         }
         Ok(())
     }
 
     /// Performs the baseline's real runs. The host is measured before each one, because its
     /// performance varies from minute to minute.
-    fn probe_and_run_baseline(&self, machine: &mut Constants) -> Result<Vec<RunMetrics>, Error> {
-        let peers = free_addresses(1).map_err(|why| Error::io(Path::new("loopback"), &why))?;
-        let _echo = Echo::listen(&peers[0])?;
-        let Load { members, value, rate } = self.config.load;
-        let plan = SurveyConfig {
-            scratch: Some(&self.scratch),
-            writers: members,
+    fn probe_and_run_baseline(
+        &self,
+        machine: &mut ProfileConstants,
+    ) -> Result<Vec<RunMetrics>, Error> {
+        let peers =
+            free_loopback_addresses(1).map_err(|why| Error::io(Path::new("loopback"), &why))?;
+        let _echo = EchoServer::listen(&peers[0])?;
+        let ClusterLoad { member_count, value_size: value, writes_per_sec: rate } =
+            self.config.load;
+        let plan = MeasurementConfig {
+            scratch_dir: Some(&self.scratch),
+            writer_count: member_count,
             peers: &peers,
-            bytes: PROBE_BYTES,
-            value,
-            rate,
+            max_bytes: MAX_PROBE_WRITE_BYTES,
+            record_size: value,
+            fsyncs_per_sec: rate,
         };
-        let mut survey = Survey::default();
+        let mut survey = HostMeasurements::default();
         let mut real = Vec::new();
-        for run in 0..self.config.runs {
-            survey.measure_latencies(&plan, self.config.steady / 2, self.stop)?;
-            real.push(self.real_run(Change::default(), run)?);
+        for run in 0..self.config.runs_per_configuration {
+            survey.measure_latencies(&plan, self.config.steady_duration / 2, self.should_stop)?;
+            real.push(self.run_one_real(AddedDelays::default(), run)?);
         }
-        survey.measure_bandwidths(&plan, Duration::from_secs(1), self.stop)?;
+        survey.measure_bandwidths(&plan, Duration::from_secs(1), self.should_stop)?;
         survey.update_profile(&plan, machine)?;
         Ok(real)
     }
 
-    fn real_runs(&self, change: Change) -> Result<Vec<RunMetrics>, Error> {
-        (0..self.config.runs).map(|run| self.real_run(change, run)).collect()
+    fn run_all_real(&self, change: AddedDelays) -> Result<Vec<RunMetrics>, Error> {
+        (0..self.config.runs_per_configuration).map(|run| self.run_one_real(change, run)).collect()
     }
 
-    fn real_run(&self, change: Change, run: u64) -> Result<RunMetrics, Error> {
+    fn run_one_real(&self, change: AddedDelays, run: u64) -> Result<RunMetrics, Error> {
         self.check_interrupt()?;
-        let spec = RealRun { script: self.script, change, between: self.links };
-        let metrics = spec.run_in_child(&self.scratch.path, self.stop)?;
-        self.session.note(&format!(
+        let spec = RealRunArgs { script: self.script, change, between: self.link_mode };
+        let metrics = spec.run_in_child(&self.scratch.path, self.should_stop)?;
+        self.session.emit_diagnostic(&format!(
             "{}: real run {} of {}: {}\n",
             change.describe(),
             run + 1,
-            self.config.runs,
-            summary_line(&[metrics])
+            self.config.runs_per_configuration,
+            format_medians(&[metrics])
         ));
         Ok(metrics)
     }
 
-    fn simulate(&self, machine: &Constants) -> Result<Vec<RunMetrics>, Error> {
+    fn run_all_simulated(&self, machine: &ProfileConstants) -> Result<Vec<RunMetrics>, Error> {
         self.write_profile(machine)?;
         let run_seed = |seed| {
             self.check_interrupt()
                 .and_then(|()| self.script.simulate(self.session, &self.scratch.path, seed))
         };
-        (0..self.config.runs).map(run_seed).collect()
+        (0..self.config.runs_per_configuration).map(run_seed).collect()
     }
 
     /// Writes the profile that the scenario uses.
-    fn write_profile(&self, machine: &Constants) -> Result<(), Error> {
+    fn write_profile(&self, machine: &ProfileConstants) -> Result<(), Error> {
         write_atomically(&self.scratch.path.join("machine.toml"), &machine.to_toml(""))
     }
 
     fn check_interrupt(&self) -> Result<(), Error> {
-        if (self.stop)() { Err(Error::new(exit::INTERRUPTED, "interrupted")) } else { Ok(()) }
+        if (self.should_stop)() {
+            Err(Error::new(exit::INTERRUPTED, "interrupted"))
+        } else {
+            Ok(())
+        }
     }
 }

@@ -7,21 +7,21 @@
 use std::path::Path;
 use std::time::Duration;
 
-use host::unit::{nanos, show, show_span};
+use host::unit::{nanos, show_duration, show_duration_range};
 use kernel::outcome::Outcome;
 use kernel::run::Options;
 use serde::{Deserialize, Serialize};
 
-use crate::machine::constants::Constants;
-use crate::machine::load::{Clients, Load};
-use crate::systems::{System, Timing};
+use crate::machine::constants::ProfileConstants;
+use crate::machine::load::{ClientPacing, ClusterLoad};
+use crate::systems::{RaftTiming, TunableSystem};
 use kernel::error::Error;
 use kernel::session::Session;
 
 /// The file name of the generated scenario.
 pub const SCENARIO_FILE: &str = "compared.toml";
 /// The name and unit of each metric. `no_leader` is the time without a leader per kill.
-pub const METRICS: [(&str, &str); 5] = [
+pub const METRIC_NAMES_AND_UNITS: [(&str, &str); 5] = [
     ("write_p50", "ms"),
     ("write_p99", "ms"),
     ("no_leader", "ms"),
@@ -32,7 +32,7 @@ pub const METRICS: [(&str, &str); 5] = [
 /// The measurements of one run.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct RunMetrics {
-    /// The values of [`METRICS`], in the same order.
+    /// The values of [`METRIC_NAMES_AND_UNITS`], in the same order.
     pub figures: [f64; 5],
     /// The acknowledged writes per second before the first kill.
     pub rate: f64,
@@ -43,7 +43,7 @@ pub struct RunMetrics {
 
 /// The schedule of a run.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Script {
+pub struct RunSchedule {
     /// The time from the start of the load phase to the first kill.
     pub steady: Duration,
     /// The maximum election timeout, from which the other times are derived.
@@ -54,16 +54,16 @@ pub struct Script {
 
 /// The delays that a configuration adds. The default, with no delays, is the baseline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct AddedDelays {
     /// The delay added to each fsync.
     pub syncs: Duration,
     /// The delay added to each direction of a link.
     pub links: Duration,
 }
 
-impl Change {
+impl AddedDelays {
     /// Returns the profile `machine` with these delays added.
-    pub fn apply_to(&self, machine: &Constants) -> Constants {
+    pub fn apply_to(&self, machine: &ProfileConstants) -> ProfileConstants {
         let origin = "The baseline value plus the added delay.";
         machine
             .map_fsync_latency(origin, |ns| ns + nanos(self.syncs))
@@ -74,15 +74,15 @@ impl Change {
     pub fn describe(&self) -> String {
         match (self.syncs, self.links) {
             (Duration::ZERO, Duration::ZERO) => "baseline".to_string(),
-            (syncs, Duration::ZERO) => format!("fsyncs {} slower", show(syncs)),
-            (_, links) => format!("links {} slower in each direction", show(links)),
+            (syncs, Duration::ZERO) => format!("fsyncs {} slower", show_duration(syncs)),
+            (_, links) => format!("links {} slower in each direction", show_duration(links)),
         }
     }
 }
 
-impl Script {
+impl RunSchedule {
     /// The time from starting the members to starting the workload.
-    pub fn boot(&self) -> Duration {
+    pub fn boot_time(&self) -> Duration {
         Duration::from_millis(300) + 3 * self.election
     }
 
@@ -97,30 +97,35 @@ impl Script {
     }
 
     /// The duration of the load phase.
-    pub fn duration(&self) -> Duration {
+    pub fn load_duration(&self) -> Duration {
         self.kill_time(self.kills)
     }
 
     /// Returns the text of the scenario file.
-    pub fn scenario(
+    pub fn scenario_toml(
         &self,
-        load: &Load,
-        clients: Clients,
-        system: &System,
-        timing: Timing,
+        load: &ClusterLoad,
+        clients: ClientPacing,
+        system: &TunableSystem,
+        timing: RaftTiming,
     ) -> String {
-        let [boot, duration, down, heartbeat, tick] =
-            [self.boot(), self.duration(), self.downtime(), timing.heartbeat, timing.tick]
-                .map(show);
+        let [boot, duration, down, heartbeat, tick] = [
+            self.boot_time(),
+            self.load_duration(),
+            self.downtime(),
+            timing.heartbeat,
+            timing.tick,
+        ]
+        .map(show_duration);
         let tables = load.scenario_tables(clients, 100_000_000);
-        let election = show_span(timing.election);
+        let election = show_duration_range(timing.election_timeout);
         let kill = |number| {
-            let when = show(self.kill_time(number));
+            let when = show_duration(self.kill_time(number));
             format!(
                 "\n[[fault]]\nkind = \"crash\"\non = \"leader\"\nwhen = \"{when}\"\nlasts = \"{down}\"\n"
             )
         };
-        let system_config = system.config_lines();
+        let system_config = system.format_store_config();
         let kills: String = (0..self.kills).map(kill).collect();
         format!(
             r#"title = "Steady writes, then leaders are killed"
@@ -139,8 +144,9 @@ snapshot_every = 1000000000
     /// Simulates one seed of the scenario in `dir`, and returns its metrics.
     pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<RunMetrics, Error> {
         let run = |duration: Duration| {
-            let sets = [("duration".to_string(), show(duration))];
-            let scenario = session.scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &sets)?;
+            let sets = [("duration".to_string(), show_duration(duration))];
+            let scenario =
+                session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &sets)?;
             let outcome = kernel::run::run(&scenario, session.registry, &Options::seed(seed));
             let outcome = outcome.map_err(|why| Error::run_failed("compare", why))?;
             let text = format!(
@@ -154,11 +160,11 @@ snapshot_every = 1000000000
             }
         };
         let steady = run(self.steady)?;
-        let full = run(self.duration())?;
+        let full = run(self.load_duration())?;
         let metric = |outcome: &Outcome, name: &str| {
             let number = outcome.measure(name).map(|measure| measure.number());
             number.ok_or_else(|| {
-                Error::data(format!("seed {seed} has no value for the metric `{name}`"))
+                Error::invalid_data(format!("seed {seed} has no value for the metric `{name}`"))
             })
         };
         let figures = [

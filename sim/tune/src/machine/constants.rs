@@ -8,22 +8,22 @@ use std::path::Path;
 
 use host::settings::Settings;
 use host::unit::show_quantiles;
-use kernel::doc::{Doc, Reader, Value};
+use kernel::doc::{RawValue, SettingsReader, TomlDoc};
 use kernel::profile::{Hardware, Profile};
 
-use kernel::error::{Error, join};
+use kernel::error::{Error, join_problems};
 use kernel::session::Session;
-use kernel::text::toml_string;
+use kernel::text::quote_toml_string;
 
 /// One constant, as it is written in a profile file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Constant {
+pub struct ProfileConstant {
     /// For example, `disk_sync` or `cost.log_line.base`.
     pub name: String,
     /// The value, with its unit.
     pub value: String,
     /// A description of the constant.
-    pub about: String,
+    pub description: String,
     /// The source of the value.
     pub origin: String,
     fitted_on: Vec<String>,
@@ -31,15 +31,15 @@ pub struct Constant {
 
 /// The constants of a profile.
 #[derive(Clone, Debug)]
-pub struct Constants {
-    all: Vec<Constant>,
+pub struct ProfileConstants {
+    all: Vec<ProfileConstant>,
     /// The same constants, parsed.
     pub hardware: Hardware,
 }
 
-impl Constants {
+impl ProfileConstants {
     /// Loads a profile by name or path.
-    pub fn load(session: &Session, name: &str) -> Result<Constants, Error> {
+    pub fn load(session: &Session, name: &str) -> Result<ProfileConstants, Error> {
         if !host::text::is_toml(name) {
             let file = format!("{name}.toml");
             let is_profile_name = session.library.profile_text(name).is_ok();
@@ -57,42 +57,43 @@ impl Constants {
             // For an unknown name, this error suggests the closest one.
             session.library.profile_text(name)?;
         }
-        Constants::read(&session.library.profile(name)?, name)
+        ProfileConstants::from_doc(&session.library.profile(name)?, name)
     }
 
-    fn read(doc: &Doc, name: &str) -> Result<Constants, Error> {
-        let mut reader = Reader::new(doc);
+    fn from_doc(doc: &TomlDoc, name: &str) -> Result<ProfileConstants, Error> {
+        let mut reader = SettingsReader::new(doc);
         let profile = Profile::read(&mut reader);
         reader.finish();
         if let Some(problem) =
             reader.problems.iter().find(|p| p.text.contains("the profile is missing"))
         {
             let text = format!("`{name}` is not a complete profile: {}", problem.text);
-            return Err(Error::data(text));
+            return Err(Error::invalid_data(text));
         }
         if !reader.problems.is_empty() {
-            return Err(Error::data(join(&reader.problems)));
+            return Err(Error::invalid_data(join_problems(&reader.problems)));
         }
         let text = |key: String| match doc.get(&key).map(|item| &item.value) {
-            Some(Value::One(text)) => text.clone(),
+            Some(RawValue::One(text)) => text.clone(),
             _ => String::new(),
         };
-        let constant = |name: &str| Constant {
+        let constant = |name: &str| ProfileConstant {
             name: name.to_string(),
             value: text(format!("profile.{name}.value")),
-            about: text(format!("profile.{name}.about")),
+            description: text(format!("profile.{name}.about")),
             origin: text(format!("profile.{name}.origin")),
             fitted_on: match doc.get(&format!("profile.{name}.fitted_on")).map(|i| &i.value) {
-                Some(Value::Many(rows)) => rows.clone(),
+                Some(RawValue::Many(rows)) => rows.clone(),
                 _ => Vec::new(),
             },
         };
         let order = Hardware::fields();
         let position =
             |name: &str| order.iter().position(|f| f.name == name).unwrap_or(order.len());
-        let mut all: Vec<Constant> = profile.constants.iter().map(|c| constant(&c.name)).collect();
+        let mut all: Vec<ProfileConstant> =
+            profile.constants.iter().map(|c| constant(&c.name)).collect();
         all.sort_by_key(|c| (position(&c.name), c.name.clone()));
-        Ok(Constants { all, hardware: profile.hardware })
+        Ok(ProfileConstants { all, hardware: profile.hardware })
     }
 
     /// Sets a constant's value and origin.
@@ -103,10 +104,10 @@ impl Constants {
         self.hardware.set(name, value).unwrap_or_else(|why| panic!("{name}: {why}"));
         let fields = Hardware::fields();
         let about = fields.iter().find(|f| f.name == name).map_or("", |f| f.about).trim();
-        let new = Constant {
+        let new = ProfileConstant {
             name: name.to_string(),
             value: value.to_string(),
-            about: about.to_string(),
+            description: about.to_string(),
             origin: origin.to_string(),
             fitted_on: Vec::new(),
         };
@@ -118,34 +119,34 @@ impl Constants {
 
     /// Returns a copy with `change` applied to each quantile of the one-way link latency, in
     /// nanoseconds.
-    pub fn map_link_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
+    pub fn map_link_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> ProfileConstants {
         let mut copy = self.clone();
         copy.set("link_latency", &show_quantiles(&self.hardware.link_latency.map(change)), origin);
         copy
     }
 
     /// Returns a copy with `change` applied to each quantile of the fsync latency, in nanoseconds.
-    pub fn map_fsync_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> Constants {
+    pub fn map_fsync_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> ProfileConstants {
         let mut copy = self.clone();
         copy.set("disk_sync", &show_quantiles(&self.hardware.disk_sync.map(change)), origin);
         copy
     }
 
     /// Looks up a constant by name.
-    pub fn get(&self, name: &str) -> Option<&Constant> {
+    pub fn get(&self, name: &str) -> Option<&ProfileConstant> {
         self.all.iter().find(|c| c.name == name)
     }
 
     /// Returns the text of the profile file, with `header` as a leading comment.
     pub fn to_toml(&self, header: &str) -> String {
         let mut out: String = header.lines().map(|line| format!("# {line}\n")).collect();
-        for Constant { name, value, about, origin, fitted_on } in &self.all {
-            let rows: Vec<String> = fitted_on.iter().map(|row| toml_string(row)).collect();
+        for ProfileConstant { name, value, description, origin, fitted_on } in &self.all {
+            let rows: Vec<String> = fitted_on.iter().map(|row| quote_toml_string(row)).collect();
             out += &format!(
                 "\n[{name}]\nvalue = {}\nabout = {}\norigin = {}\nfitted_on = [{}]\n",
-                toml_string(value),
-                toml_string(about),
-                toml_string(origin),
+                quote_toml_string(value),
+                quote_toml_string(description),
+                quote_toml_string(origin),
                 rows.join(", ")
             );
         }
@@ -159,38 +160,39 @@ mod tests {
 
     use super::*;
 
-    const SSD_LAN: &str = include_str!("../../../profiles/ssd_lan.toml");
+    const SSD_LAN_PROFILE: &str = include_str!("../../../profiles/ssd_lan.toml");
 
-    fn read(text: &str) -> Result<Constants, String> {
-        let doc = Doc::parse("x.toml", text, "profile").map_err(|p| join(&p))?;
-        Constants::read(&doc, "x.toml").map_err(|why| why.text)
+    fn parse_profile(text: &str) -> Result<ProfileConstants, String> {
+        let doc = TomlDoc::parse("x.toml", text, "profile").map_err(|p| join_problems(&p))?;
+        ProfileConstants::from_doc(&doc, "x.toml").map_err(|why| why.message)
     }
 
     #[test]
     fn profile_round_trips_through_toml() {
-        let first = read(SSD_LAN).unwrap();
-        let again = read(&first.to_toml("A copy.")).unwrap();
+        let first = parse_profile(SSD_LAN_PROFILE).unwrap();
+        let again = parse_profile(&first.to_toml("A copy.")).unwrap();
         assert_eq!(first.all, again.all);
         assert!(first.to_toml("A copy.").starts_with("# A copy.\n\n[link_latency]\n"));
     }
 
     #[test]
     fn incomplete_profile_is_rejected() {
-        let why = read("[cores]\nvalue = 4\nabout = \"a\"\norigin = \"b\"\nfitted_on = []\n");
+        let why =
+            parse_profile("[cores]\nvalue = 4\nabout = \"a\"\norigin = \"b\"\nfitted_on = []\n");
         assert!(
             why.unwrap_err()
                 .starts_with("`x.toml` is not a complete profile: the profile is missing")
         );
-        let why = read(&SSD_LAN.replace("[cores]", "[coers]")).unwrap_err();
+        let why = parse_profile(&SSD_LAN_PROFILE.replace("[cores]", "[coers]")).unwrap_err();
         assert!(why.contains("is missing `cores`"), "{why}");
     }
 
     proptest! {
         #[test]
         fn any_origin_round_trips_through_toml(origin in "\\PC{0,20}[\\x00-\\x7f]{0,9}") {
-            let mut all = read(SSD_LAN).unwrap();
+            let mut all = parse_profile(SSD_LAN_PROFILE).unwrap();
             all.set("cores", "3", &origin);
-            let again = read(&all.to_toml("")).unwrap();
+            let again = parse_profile(&all.to_toml("")).unwrap();
             let found = again.all.iter().find(|c| c.name == "cores").unwrap();
             prop_assert_eq!(&found.origin, &origin);
         }

@@ -8,7 +8,7 @@ use kernel::profile::Hardware;
 use super::shape::{self, P50, P99, P100};
 
 /// Returns the round-trip time between two hosts at quantile `p`, in parts per million.
-pub fn round_trip(machine: &Hardware, p: u32) -> Duration {
+pub fn round_trip_time(machine: &Hardware, p: u32) -> Duration {
     Duration::from_nanos(shape::round_trip_ns(&machine.link_latency, p))
 }
 
@@ -23,7 +23,7 @@ pub fn describe_latencies(machine: &Hardware) -> String {
         let [p50, p99, max] = [P50, P99, P100].map(|p| format_ns(nanos(latency(machine, p))));
         format!("{p50} (p99 {p99}, max {max})")
     };
-    format!("round trip {}, fsync {}", percentiles(round_trip), percentiles(fsync_latency))
+    format!("round trip {}, fsync {}", percentiles(round_trip_time), percentiles(fsync_latency))
 }
 
 /// Formats nanoseconds in a suitable unit, to three significant digits.

@@ -7,73 +7,86 @@
 
 use std::time::Duration;
 
-use host::unit::{Size, parse_duration_for, show, show_size};
+use host::unit::{Size, parse_duration_with_hint, show_duration, show_size};
 use kernel::profile::Hardware;
 
-use super::latency::{fsync_latency, round_trip};
+use super::latency::{fsync_latency, round_trip_time};
 use super::shape::{P50, P99};
 use kernel::error::Error;
 use kernel::session::Session;
 
 /// The node that the generated scenarios run.
-pub const NODE: &str = "store";
+pub const STORE_NODE_NAME: &str = "store";
 /// The number of clients is limited because each is a host, with links to all other hosts.
 const CLIENTS_MAX: u64 = 256;
 /// The maximum size of a value, in bytes.
-pub const VALUE_MAX: u64 = 16_000_000;
+pub const VALUE_BYTES_MAX: u64 = 16_000_000;
 
 /// A cluster and the writes that it serves.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub struct ClusterLoad {
     /// The number of members, from 3 to 9.
-    pub members: u64,
+    pub member_count: u64,
     /// The size of each written value, up to 16 MB.
-    pub value: Size,
+    pub value_size: Size,
     /// The total writes per second, from 1 to 100,000.
-    pub rate: u64,
+    pub writes_per_sec: u64,
 }
 
 /// The number and pacing of the clients that produce a write rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Clients {
+pub struct ClientPacing {
     /// The number of clients.
     pub count: u64,
     /// The mean interval between one client's writes.
-    pub interval: Duration,
+    pub write_interval: Duration,
     /// The total writes per second. It is lower than requested if that would need more than
     /// `CLIENTS_MAX` clients.
-    pub rate: u64,
+    pub total_writes_per_sec: u64,
 }
 
-impl Load {
+impl ClusterLoad {
     /// A short description for the output.
     pub(crate) fn describe(&self) -> String {
-        format!("{} members, writes of {} at {}/s", self.members, show_size(self.value), self.rate)
+        format!(
+            "{} members, writes of {} at {}/s",
+            self.member_count,
+            show_size(self.value_size),
+            self.writes_per_sec
+        )
     }
 
     /// Computes the clients that this load needs on the given hardware.
-    pub(crate) fn clients(&self, machine: &Hardware) -> Clients {
+    pub(crate) fn client_pacing(&self, machine: &Hardware) -> ClientPacing {
         let transfer_secs = |bytes: u64, bandwidth: u64| bytes as f64 / bandwidth as f64;
-        let transfer = transfer_secs(self.value.0 * self.members, machine.link_bandwidth.0)
-            + transfer_secs(self.value.0, machine.disk_write_bandwidth.0);
+        let transfer =
+            transfer_secs(self.value_size.0 * self.member_count, machine.link_bandwidth.0)
+                + transfer_secs(self.value_size.0, machine.disk_write_bandwidth.0);
         // A write takes two round trips and two fsyncs (its own and the previous one). Add a 50%
         // margin.
         let write_secs = |p| {
-            3.0 * ((round_trip(machine, p) + fsync_latency(machine, p)).as_secs_f64() + transfer)
+            3.0 * ((round_trip_time(machine, p) + fsync_latency(machine, p)).as_secs_f64()
+                + transfer)
         };
-        let rate = self.rate.min((CLIENTS_MAX as f64 / write_secs(P50)) as u64).max(1);
-        let count = ((rate as f64 * write_secs(P99)).ceil() as u64).clamp(rate.min(4), CLIENTS_MAX);
-        Clients { count, interval: Duration::from_micros(count * 1_000_000 / rate), rate }
+        let total_writes_per_sec =
+            self.writes_per_sec.min((CLIENTS_MAX as f64 / write_secs(P50)) as u64).max(1);
+        let count = ((total_writes_per_sec as f64 * write_secs(P99)).ceil() as u64)
+            .clamp(total_writes_per_sec.min(4), CLIENTS_MAX);
+        ClientPacing {
+            count,
+            write_interval: Duration::from_micros(count * 1_000_000 / total_writes_per_sec),
+            total_writes_per_sec,
+        }
     }
 
     /// Returns the scenario's TOML tables for this cluster and a total of `writes` writes. The text
     /// ends in `[cluster.config]`, so the caller can append more of its keys.
-    pub(crate) fn scenario_tables(&self, clients: Clients, writes: u64) -> String {
+    pub(crate) fn scenario_tables(&self, clients: ClientPacing, writes: u64) -> String {
         let [soonest, pace, latest] =
-            [3, 4, 5].map(|quarters| show(clients.interval * quarters / 4));
+            [3, 4, 5].map(|quarters| show_duration(clients.write_interval * quarters / 4));
         let count = clients.count;
-        let value = show_size(self.value);
-        let members = self.members;
+        let value = show_size(self.value_size);
+        let members = self.member_count;
         format!(
             r#"[[workload]]
 kind = "kv_write"
@@ -91,11 +104,11 @@ within = "10min"
 always = ["election_safety"]
 
 [cluster]
-node = "{NODE}"
+node = "{STORE_NODE_NAME}"
 hosts = {members}
 
 [cluster.config]
-max_value = "{VALUE_MAX}B"
+max_value = "{VALUE_BYTES_MAX}B"
 "#
         )
     }
@@ -105,17 +118,22 @@ max_value = "{VALUE_MAX}B"
 pub fn require_store_node(session: &Session) -> Result<(), Error> {
     let missing = || {
         Error::usage(format!(
-            "this command needs the node `{NODE}`, which this program does not include"
+            "this command needs the node `{STORE_NODE_NAME}`, which this program does not include"
         ))
     };
-    session.registry.node(NODE).map(drop).ok_or_else(missing)
+    session.registry.node(STORE_NODE_NAME).map(drop).ok_or_else(missing)
 }
 
 /// Parses a duration, which must be between `min_ms` and `max_ms` milliseconds.
-pub fn parse_time_within(text: &str, min_ms: u64, max_ms: u64) -> Result<Duration, String> {
+pub fn parse_duration_in_range(text: &str, min_ms: u64, max_ms: u64) -> Result<Duration, String> {
     let [min, max] = [min_ms, max_ms].map(Duration::from_millis);
     let allowed =
-        Some(parse_duration_for(text, (min, max))?).filter(|time| (min..=max).contains(time));
-    allowed
-        .ok_or_else(|| format!("`{text}` is out of range; allowed: {} to {}", show(min), show(max)))
+        Some(parse_duration_with_hint(text, (min, max))?).filter(|time| (min..=max).contains(time));
+    allowed.ok_or_else(|| {
+        format!(
+            "`{text}` is out of range; allowed: {} to {}",
+            show_duration(min),
+            show_duration(max)
+        )
+    })
 }

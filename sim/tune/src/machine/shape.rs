@@ -16,7 +16,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use host::unit::{Quantiles, Ratio, nanos, parse_duration, parse_quantiles, parse_ratio, show};
+use host::unit::{
+    Quantiles, Ratio, nanos, parse_duration, parse_quantiles, parse_ratio, show_duration,
+};
 
 /// The quantiles that a completed distribution always has, in parts per million.
 const STANDARD_QUANTILES: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
@@ -31,11 +33,11 @@ pub const P100: u32 = 1_000_000;
 
 /// How quantiles outside the known range are extrapolated from the base distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tail {
+pub enum TailExtrapolation {
     /// Keep the base's ratios between quantiles. Used for fsyncs.
-    Factor,
+    KeepRatios,
     /// Keep the base's differences between quantiles. Used for links.
-    Offset,
+    KeepDifferences,
 }
 
 /// The known quantiles of a distribution, as a map from parts per million to nanoseconds. The
@@ -49,8 +51,8 @@ impl KnownQuantiles {
         let mut known = BTreeMap::new();
         let bounded = |text: &str| match parse_duration(text)? {
             d if d < min || d > max => {
-                let min = show(min);
-                let max = show(max);
+                let min = show_duration(min);
+                let max = show_duration(max);
                 Err(format!("`{}` is out of range; allowed: {min} to {max}", text.trim()))
             }
             d => Ok(nanos(d)),
@@ -122,7 +124,9 @@ impl KnownQuantiles {
     /// Adds a median to these round-trip times if they have none. It is derived from the base's
     /// one-way latency.
     pub fn with_median(mut self, one_way: &Quantiles) -> KnownQuantiles {
-        let median = self.completed(&one_way.map(|ns| 2 * ns), Tail::Offset).at_ppm(u64::from(P50));
+        let median = self
+            .fill_missing_from(&one_way.map(|ns| 2 * ns), TailExtrapolation::KeepDifferences)
+            .at_ppm(u64::from(P50));
         self.0.insert(P50, median);
         self
     }
@@ -130,7 +134,7 @@ impl KnownQuantiles {
     /// Converts round-trip times, which must include the median, to one-way latencies. Values up to
     /// the median are halved. A slower round trip is assumed to be delayed in only one direction,
     /// so a one-way trip gets all of the extra delay, half as often.
-    pub fn one_way(&self) -> KnownQuantiles {
+    pub fn to_one_way(&self) -> KnownQuantiles {
         let half = self.0[&P50] / 2;
         KnownQuantiles::from_points(
             self.0
@@ -140,9 +144,12 @@ impl KnownQuantiles {
     }
 
     /// Returns the full distribution, with the missing quantiles derived from `base`.
-    pub fn completed(&self, base: &Quantiles, tail: Tail) -> Quantiles {
+    pub fn fill_missing_from(&self, base: &Quantiles, tail: TailExtrapolation) -> Quantiles {
         let mut all = self.0.clone();
-        if tail == Tail::Offset && self.0.len() > 1 && !all.contains_key(&P100) {
+        if tail == TailExtrapolation::KeepDifferences
+            && self.0.len() > 1
+            && !all.contains_key(&P100)
+        {
             let (first, last) = self.first_and_last();
             let jitter = last.1 - first.1;
             all.insert(P100, last.1 + jitter.max(extrapolate(base, last, P100, tail) - last.1));
@@ -158,7 +165,7 @@ impl KnownQuantiles {
     pub fn to_quantiles(&self) -> Quantiles {
         let points = self.0.iter().map(|(p, ns)| {
             let p = host::unit::show_ratio(Ratio(*p));
-            format!("p{} {}", p.trim_end_matches('%'), show(Duration::from_nanos(*ns)))
+            format!("p{} {}", p.trim_end_matches('%'), show_duration(Duration::from_nanos(*ns)))
         });
         let text = points.collect::<Vec<_>>().join(", ");
         parse_quantiles(&text).expect("the quantiles increase from p0 to p100")
@@ -172,7 +179,7 @@ impl KnownQuantiles {
     }
 
     /// Estimates an unknown quantile by interpolation or extrapolation.
-    fn estimate(&self, p: u32, base: &Quantiles, tail: Tail) -> u64 {
+    fn estimate(&self, p: u32, base: &Quantiles, tail: TailExtrapolation) -> u64 {
         let below = self.0.range(..p).next_back().map(|(p, ns)| (*p, *ns));
         let above = self.0.range(p..).next().map(|(p, ns)| (*p, *ns));
         match (below, above) {
@@ -191,14 +198,19 @@ impl KnownQuantiles {
 }
 
 /// Returns the round-trip time in nanoseconds at quantile `p`, given the one-way latency. The
-/// inverse of [`KnownQuantiles::one_way`].
+/// inverse of [`KnownQuantiles::to_one_way`].
 pub fn round_trip_ns(one_way: &Quantiles, p: u32) -> u64 {
     let at = |p: u32| one_way.at_ppm(u64::from(p));
     if p > P50 { at(P50) + at(p.midpoint(P100)) } else { 2 * at(p) }
 }
 
 /// Extrapolates quantile `p` from the nearest known quantile and its value.
-fn extrapolate(base: &Quantiles, (nearest, ns): (u32, u64), p: u32, tail: Tail) -> u64 {
+fn extrapolate(
+    base: &Quantiles,
+    (nearest, ns): (u32, u64),
+    p: u32,
+    tail: TailExtrapolation,
+) -> u64 {
     let base_at_p = base.at_ppm(u64::from(p));
     let base_at_nearest = base.at_ppm(u64::from(nearest));
     let scaled = |n: u64| match base_at_nearest {
@@ -207,7 +219,7 @@ fn extrapolate(base: &Quantiles, (nearest, ns): (u32, u64), p: u32, tail: Tail) 
     };
     let scaled = |n: u64| u64::try_from(scaled(n)).unwrap_or(u64::MAX);
     match tail {
-        Tail::Offset if ns > base_at_nearest => {
+        TailExtrapolation::KeepDifferences if ns > base_at_nearest => {
             ns.saturating_add(base_at_p).saturating_sub(base_at_nearest)
         }
         _ => scaled(base_at_p),
@@ -221,43 +233,53 @@ mod tests {
 
     use super::*;
 
-    const ANY: (Duration, Duration) = (Duration::from_nanos(1), Duration::from_secs(60));
+    const ANY_LATENCY_RANGE: (Duration, Duration) =
+        (Duration::from_nanos(1), Duration::from_secs(60));
 
-    fn base() -> Quantiles {
+    fn base_quantiles() -> Quantiles {
         parse_quantiles("p0 30us, p50 60us, p90 100us, p99 250us, p99.9 1ms, p100 5ms").unwrap()
     }
 
-    fn complete(text: &str, tail: Tail) -> String {
-        show_quantiles(&KnownQuantiles::parse(text, ANY).unwrap().completed(&base(), tail))
+    fn complete_and_format(text: &str, tail: TailExtrapolation) -> String {
+        show_quantiles(
+            &KnownQuantiles::parse(text, ANY_LATENCY_RANGE)
+                .unwrap()
+                .fill_missing_from(&base_quantiles(), tail),
+        )
     }
 
     #[test]
     fn distance_adds_delay_but_no_jitter() {
         let far = "p0 14970us, p50 15ms, p90 15040us, p99 15190us, p99.9 15940us, p100 19940us";
-        assert_eq!(complete("15ms", Tail::Offset), far);
+        assert_eq!(complete_and_format("15ms", TailExtrapolation::KeepDifferences), far);
         let near = "p0 15us, p50 30us, p90 50us, p99 125us, p99.9 500us, p100 2500us";
-        assert_eq!(complete("30us", Tail::Offset), near);
+        assert_eq!(complete_and_format("30us", TailExtrapolation::KeepDifferences), near);
     }
 
     #[test]
     fn a_slower_disk_is_slower_at_everything() {
         let slow = "p0 300us, p50 600us, p90 1ms, p99 2500us, p99.9 10ms, p100 50ms";
-        assert_eq!(complete("600us", Tail::Factor), slow);
+        assert_eq!(complete_and_format("600us", TailExtrapolation::KeepRatios), slow);
     }
 
     #[test]
     fn given_jitter_extends_to_the_maximum() {
         // The maximum is as far above p99 as p99 is above the median.
-        let text = complete("p50 5ms, p99 20ms", Tail::Offset);
+        let text = complete_and_format("p50 5ms, p99 20ms", TailExtrapolation::KeepDifferences);
         assert!(text.starts_with("p0 4970us, p50 5ms, p90 8157894ns, p99 20ms"), "{text}");
         assert!(text.ends_with("p100 35ms"), "{text}");
-        assert!(complete("p50 2ms, p99 40ms", Tail::Factor).ends_with("p99.9 160ms, p100 800ms"));
+        assert!(
+            complete_and_format("p50 2ms, p99 40ms", TailExtrapolation::KeepRatios)
+                .ends_with("p99.9 160ms, p100 800ms")
+        );
     }
 
     #[test]
     fn two_one_way_samples_add_up_to_the_given_round_trip() {
-        let known = KnownQuantiles::parse("p50 10ms, p99 40ms", ANY).unwrap();
-        let one_way = known.one_way().completed(&base(), Tail::Offset);
+        let known = KnownQuantiles::parse("p50 10ms, p99 40ms", ANY_LATENCY_RANGE).unwrap();
+        let one_way = known
+            .to_one_way()
+            .fill_missing_from(&base_quantiles(), TailExtrapolation::KeepDifferences);
         assert_eq!([P50, P99].map(|p| round_trip_ns(&one_way, p)), [10_000_000, 40_000_000]);
         let one_way_samples: Vec<u64> =
             (0..1_000).map(|i| one_way.at_ppm(i * 1_000 + 500)).collect();
@@ -274,8 +296,15 @@ mod tests {
     #[test]
     fn round_trip_without_a_median_keeps_the_given_quantiles() {
         let ms = |text, p| {
-            let trip = KnownQuantiles::parse(text, ANY).unwrap().with_median(&base());
-            round_trip_ns(&trip.one_way().completed(&base(), Tail::Offset), p) / 1_000_000
+            let trip = KnownQuantiles::parse(text, ANY_LATENCY_RANGE)
+                .unwrap()
+                .with_median(&base_quantiles());
+            round_trip_ns(
+                &trip
+                    .to_one_way()
+                    .fill_missing_from(&base_quantiles(), TailExtrapolation::KeepDifferences),
+                p,
+            ) / 1_000_000
         };
         assert_eq!([0, P50, P100].map(|p| ms("10ms..40ms", p)), [10, 25, 40]);
         assert_eq!([900_000, P99].map(|p| ms("p90 10ms, p99 100ms", p)), [10, 100]);
@@ -283,16 +312,25 @@ mod tests {
 
     #[test]
     fn percentiles_can_be_written_in_several_forms() {
-        let expected = KnownQuantiles::parse("p50 2ms, p99 40ms", ANY).unwrap();
+        let expected = KnownQuantiles::parse("p50 2ms, p99 40ms", ANY_LATENCY_RANGE).unwrap();
         for text in ["p50=2ms,p99=40ms", "p50: 2 ms; p99: 40 ms", "P50 2ms, P99 40ms,"] {
-            assert_eq!(KnownQuantiles::parse(text, ANY), Ok(expected.clone()), "{text}");
+            assert_eq!(
+                KnownQuantiles::parse(text, ANY_LATENCY_RANGE),
+                Ok(expected.clone()),
+                "{text}"
+            );
         }
-        assert_eq!(complete("30ms..40ms", Tail::Offset).split(", ").next(), Some("p0 30ms"));
+        assert_eq!(
+            complete_and_format("30ms..40ms", TailExtrapolation::KeepDifferences)
+                .split(", ")
+                .next(),
+            Some("p0 30ms")
+        );
     }
 
     #[test]
     fn parse_errors_show_the_expected_form() {
-        let why = |text| KnownQuantiles::parse(text, ANY).unwrap_err();
+        let why = |text| KnownQuantiles::parse(text, ANY_LATENCY_RANGE).unwrap_err();
         assert!(why("30").contains("write \"30ms\""), "{}", why("30"));
         assert!(why("2min").contains("allowed: 1ns to 60s"), "{}", why("2min"));
         assert!(why("p99 1ms, p50 2ms").contains("must increase"));
@@ -309,8 +347,8 @@ mod tests {
             let mut values: Vec<u64> = known.values().copied().collect();
             values.sort_unstable();
             let known = KnownQuantiles(known.into_keys().zip(values).collect());
-            let tail = if links { Tail::Offset } else { Tail::Factor };
-            let all = known.completed(&base(), tail);
+            let tail = if links { TailExtrapolation::KeepDifferences } else { TailExtrapolation::KeepRatios };
+            let all = known.fill_missing_from(&base_quantiles(), tail);
             for (p, ns) in &known.0 {
                 prop_assert_eq!(all.at_ppm(u64::from(*p)), *ns);
             }
@@ -318,8 +356,8 @@ mod tests {
 
         #[test]
         fn no_input_panics(text in "[p0-9 .,=msu]{0,30}") {
-            if let Ok(known) = KnownQuantiles::parse(&text, ANY) {
-                known.completed(&base(), Tail::Offset);
+            if let Ok(known) = KnownQuantiles::parse(&text, ANY_LATENCY_RANGE) {
+                known.fill_missing_from(&base_quantiles(), TailExtrapolation::KeepDifferences);
             }
         }
     }

@@ -9,13 +9,14 @@ use kernel::profile::Hardware;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 
-use super::constants::Constants;
-use super::latency::{describe_latencies, fsync_latency, round_trip};
-use super::shape::{KnownQuantiles, P50, P100, Tail};
+use super::constants::ProfileConstants;
+use super::latency::{describe_latencies, fsync_latency, round_trip_time};
+use super::shape::{KnownQuantiles, P50, P100, TailExtrapolation};
 
 const DEFAULT_PROFILE: &str = "ssd_lan";
 /// The allowed range for a round-trip time or an fsync latency.
-const ALLOWED: (Duration, Duration) = (Duration::from_micros(1), Duration::from_secs(60));
+const ALLOWED_LATENCY_RANGE: (Duration, Duration) =
+    (Duration::from_micros(1), Duration::from_secs(60));
 
 /// A base profile, and optional overrides for its latencies.
 #[derive(Clone, Debug, Default)]
@@ -25,27 +26,27 @@ pub struct MachineSpec {
     /// The round-trip time between two members, such as `30ms` or `p50 10ms, p99 40ms`.
     pub rtt: Option<String>,
     /// The latency of an fsync, in the same form.
-    pub fsync: Option<String>,
+    pub fsync_latency: Option<String>,
 }
 
 impl MachineSpec {
     /// The name or path of the base profile.
-    pub(crate) fn name(&self) -> &str {
+    pub(crate) fn profile_name(&self) -> &str {
         self.profile.as_deref().unwrap_or(DEFAULT_PROFILE)
     }
 
     /// Whether any of the three options was given.
-    pub fn is_given(&self) -> bool {
-        self.profile.is_some() || self.rtt.is_some() || self.fsync.is_some()
+    pub fn has_any_option(&self) -> bool {
+        self.profile.is_some() || self.rtt.is_some() || self.fsync_latency.is_some()
     }
 
     /// Returns a note for the user if a given latency has no maximum, so that its tail is
     /// estimated.
-    pub(crate) fn estimate_note(&self) -> Option<String> {
+    pub(crate) fn tail_estimate_note(&self) -> Option<String> {
         let lacks_max =
             |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
-        let name = self.name();
-        self.rtt.iter().chain(&self.fsync).any(lacks_max).then(|| {
+        let name = self.profile_name();
+        self.rtt.iter().chain(&self.fsync_latency).any(lacks_max).then(|| {
             format!(
                 "Percentiles that you did not give are estimated from {name}. Add `p100 TIME` to \
                  set the maximum of a few thousand samples. For rarer stalls, use `tune \
@@ -56,60 +57,69 @@ impl MachineSpec {
 
     /// Describes the latencies and their source in one line.
     pub(crate) fn describe(&self, machine: &Hardware) -> String {
-        let is_changed = self.rtt.is_some() || self.fsync.is_some();
-        let source = if is_changed { "as given" } else { self.name() };
+        let is_changed = self.rtt.is_some() || self.fsync_latency.is_some();
+        let source = if is_changed { "as given" } else { self.profile_name() };
         format!("{source}: {}", describe_latencies(machine))
     }
 
     /// Loads the base profile and applies the overrides.
-    pub(crate) fn constants(&self, session: &Session) -> Result<Constants, Error> {
-        let mut constants = Constants::load(session, self.name())?;
-        for (name, value, flag) in self.overrides(&constants.hardware)? {
-            let origin =
-                format!("Given as {flag}; the other percentiles are derived from {}.", self.name());
+    pub(crate) fn load_constants(&self, session: &Session) -> Result<ProfileConstants, Error> {
+        let mut constants = ProfileConstants::load(session, self.profile_name())?;
+        for (name, value, flag) in self.latency_overrides(&constants.hardware)? {
+            let origin = format!(
+                "Given as {flag}; the other percentiles are derived from {}.",
+                self.profile_name()
+            );
             constants.set(name, &value, &origin);
         }
         Ok(constants)
     }
 
     /// Returns the overrides, as for `--set`, that make `scenario` run on this hardware.
-    pub fn settings(
+    pub fn scenario_overrides(
         &self,
         session: &Session,
         scenario: &str,
     ) -> Result<Vec<(String, String)>, Error> {
         let mut sets: Vec<_> =
             self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
-        let original = session.scenario(scenario, &[])?;
-        let moved = session.scenario(scenario, &sets)?;
-        let missing_costs: Vec<&str> =
-            work_with_costs(&original).difference(&work_with_costs(&moved)).copied().collect();
+        let original = session.load_scenario(scenario, &[])?;
+        let moved = session.load_scenario(scenario, &sets)?;
+        let missing_costs: Vec<&str> = work_kinds_with_cpu_cost(&original)
+            .difference(&work_kinds_with_cpu_cost(&moved))
+            .copied()
+            .collect();
         if !missing_costs.is_empty() {
-            let profile = self.name();
+            let profile = self.profile_name();
             let missing_costs = missing_costs.join(", ");
-            session.note(&format!(
+            session.emit_diagnostic(&format!(
                 "warning: {profile} has no CPU cost for {missing_costs}, so that work takes no time\n"
             ));
         }
-        let given = self.overrides(&moved.profile.hardware)?.into_iter();
+        let given = self.latency_overrides(&moved.profile.hardware)?.into_iter();
         sets.extend(given.map(|(constant, value, _)| (format!("profile.{constant}"), value)));
         Ok(sets)
     }
 
     /// Returns the constants of `base` that `--rtt` and `--fsync` override, each as its name, its
     /// new value and the flag as it was typed.
-    fn overrides(&self, base: &Hardware) -> Result<Vec<(&'static str, String, String)>, Error> {
+    fn latency_overrides(
+        &self,
+        base: &Hardware,
+    ) -> Result<Vec<(&'static str, String, String)>, Error> {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
             let trip = self
-                .parse_flag("--rtt", text, |p| round_trip(base, p))?
+                .parse_latency_flag("--rtt", text, |p| round_trip_time(base, p))?
                 .with_median(&base.link_latency);
-            let all = trip.one_way().completed(&base.link_latency, Tail::Offset);
+            let all = trip
+                .to_one_way()
+                .fill_missing_from(&base.link_latency, TailExtrapolation::KeepDifferences);
             given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));
         }
-        if let Some(text) = &self.fsync {
-            let known = self.parse_flag("--fsync", text, |p| fsync_latency(base, p))?;
-            let all = known.completed(&base.disk_sync, Tail::Factor);
+        if let Some(text) = &self.fsync_latency {
+            let known = self.parse_latency_flag("--fsync", text, |p| fsync_latency(base, p))?;
+            let all = known.fill_missing_from(&base.disk_sync, TailExtrapolation::KeepRatios);
             given.push(("disk_sync", show_quantiles(&all), format!("--fsync {text}")));
         }
         Ok(given)
@@ -118,13 +128,13 @@ impl MachineSpec {
     /// Parses the value of a latency flag. If it gives only a longer tail, the lower percentiles
     /// keep their values from `base`. This applies to any percentile above the median if
     /// `--profile` was given, and otherwise only to `p100`.
-    fn parse_flag(
+    fn parse_latency_flag(
         &self,
         flag: &str,
         text: &str,
         base: impl Fn(u32) -> Duration,
     ) -> Result<KnownQuantiles, Error> {
-        let known = KnownQuantiles::parse(text, ALLOWED)
+        let known = KnownQuantiles::parse(text, ALLOWED_LATENCY_RANGE)
             .map_err(|why| Error::usage(format!("{flag}: {why}")))?;
         let from = if self.profile.is_some() { P50 + 1 } else { P100 };
         Ok(known.with_base_below(from, |p| nanos(base(p))))
@@ -132,7 +142,7 @@ impl MachineSpec {
 }
 
 /// Returns the kinds of work that have a CPU cost in the scenario's profile.
-fn work_with_costs(scenario: &Scenario) -> BTreeSet<&str> {
+fn work_kinds_with_cpu_cost(scenario: &Scenario) -> BTreeSet<&str> {
     scenario.profile.constants.iter().filter_map(|constant| constant.price_of()).collect()
 }
 
@@ -151,12 +161,12 @@ mod tests {
         let ms = |profile: Option<&str>, text: &str| {
             let profile = profile.map(String::from);
             let given = Some(text.to_string());
-            let args = MachineSpec { profile, rtt: given.clone(), fsync: given };
+            let args = MachineSpec { profile, rtt: given.clone(), fsync_latency: given };
             let mut new = base.clone();
-            for (name, value, _) in args.overrides(&base).unwrap() {
+            for (name, value, _) in args.latency_overrides(&base).unwrap() {
                 new.set(name, &value).unwrap();
             }
-            [fsync_latency, round_trip].map(|of| [P50, P99].map(|p| of(&new, p).as_millis()))
+            [fsync_latency, round_trip_time].map(|of| [P50, P99].map(|p| of(&new, p).as_millis()))
         };
         assert_eq!(ms(None, "p100 1s"), [[2, 8], [40, 41]]);
         assert_eq!(ms(Some("mine.toml"), "p99 80ms"), [[2, 80], [40, 80]]);

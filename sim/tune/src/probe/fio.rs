@@ -8,28 +8,28 @@ use serde_json::Value;
 /// One report of fio.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Report {
+pub struct FioReport {
     #[serde(rename = "global options")]
-    global_options: Options,
-    pub jobs: Vec<Job>,
+    global_options: FioJobOptions,
+    pub jobs: Vec<FioJob>,
 }
 
 /// The result of one job.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Job {
+pub struct FioJob {
     jobname: Option<String>,
     /// An errno, or 0.
     pub error: i64,
     #[serde(rename = "job options")]
-    options: Options,
-    pub sync: Syncs,
-    pub write: Writes,
+    options: FioJobOptions,
+    pub sync: FioSyncStats,
+    pub write: FioWriteStats,
 }
 
 /// The options of a job, as they were given to fio.
 #[derive(Default, Deserialize)]
-pub struct Options {
+pub struct FioJobOptions {
     pub rw: Option<String>,
     pub bs: Option<String>,
     pub fsync: Option<String>,
@@ -40,14 +40,14 @@ pub struct Options {
 /// A job's fsync statistics.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Syncs {
-    pub lat_ns: Latencies,
+pub struct FioSyncStats {
+    pub lat_ns: FioLatencyStats,
 }
 
 /// A latency distribution, in nanoseconds.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Latencies {
+pub struct FioLatencyStats {
     pub min: Option<f64>,
     pub max: u64,
     #[serde(rename = "N")]
@@ -59,19 +59,19 @@ pub struct Latencies {
 /// A job's write statistics.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Writes {
+pub struct FioWriteStats {
     pub total_ios: u64,
 }
 
-impl Report {
+impl FioReport {
     /// Returns the options in effect for a job: its own, or else the global ones.
-    pub fn options(&self, job: &Job) -> Options {
+    pub fn effective_options(&self, job: &FioJob) -> FioJobOptions {
         let own = &job.options;
         let global = &self.global_options;
         let either = |own: &Option<String>, global: &Option<String>| {
             own.as_ref().or(global.as_ref()).cloned()
         };
-        Options {
+        FioJobOptions {
             rw: either(&own.rw, &global.rw),
             bs: either(&own.bs, &global.bs),
             fsync: either(&own.fsync, &global.fsync),
@@ -81,9 +81,9 @@ impl Report {
     }
 }
 
-impl Job {
+impl FioJob {
     /// The job's name in quotes, for messages.
-    pub fn name(&self) -> String {
+    pub fn quoted_name(&self) -> String {
         kernel::json::to_string(&self.jobname)
     }
 }
@@ -91,7 +91,7 @@ impl Job {
 /// Returns the last report in fio's output, or an empty report if there is none. With
 /// `--status-interval`, fio prints several cumulative reports. Notes may appear between them, as do
 /// text reports with `normal,json`.
-pub fn last_report(text: &str) -> Result<Report, String> {
+pub fn parse_last_report(text: &str) -> Result<FioReport, String> {
     // fio repeats keys, which a `Value` accepts and a derived `Deserialize` does not.
     let mut last = Value::Null;
     let mut rest = text;
@@ -112,5 +112,5 @@ pub fn last_report(text: &str) -> Result<Report, String> {
         };
         rest = &rest[start + length..];
     }
-    Ok(Report::deserialize(last).unwrap_or_default())
+    Ok(FioReport::deserialize(last).unwrap_or_default())
 }

@@ -13,81 +13,86 @@ use std::path::Path;
 
 use host::unit::show_quantiles;
 
-use super::fio::last_report;
-use super::samples::{Samples, rounded};
-use crate::machine::constants::Constants;
-use crate::machine::shape::{KnownQuantiles, P50, P100, Tail};
+use super::fio::parse_last_report;
+use super::samples::{LatencySamples, round_to_three_digits};
+use crate::machine::constants::ProfileConstants;
+use crate::machine::shape::{KnownQuantiles, P50, P100, TailExtrapolation};
 use kernel::error::Error;
 
 /// The maximum size of an input file, enough for a week of `ping` output.
-const BYTES_MAX: u64 = 64_000_000;
+const INPUT_BYTES_MAX: u64 = 64_000_000;
 /// The longest plausible fsync or round trip: one hour.
-const NS_MAX: f64 = 3.6e12;
+const LATENCY_NS_MAX: f64 = 3.6e12;
 const FIO_COMMAND: &str = "fio --name=log --directory=DIR --rw=write --bs=2300 --size=22m --fdatasync=1 \
                    --output-format=json";
 
 /// Sets the profile's fsync latency from a file of fio output. Returns the constant's origin, which
 /// includes the number of samples.
-pub fn import_fio(path: &Path, constants: &mut Constants) -> Result<String, Error> {
-    let (syncs, sample_note) = read(path, parse_fio)?;
-    let all = syncs.completed(&constants.hardware.disk_sync, Tail::Factor);
+pub fn import_fio(path: &Path, constants: &mut ProfileConstants) -> Result<String, Error> {
+    let (syncs, sample_note) = read_quantiles_file(path, parse_fio)?;
+    let all = syncs.fill_missing_from(&constants.hardware.disk_sync, TailExtrapolation::KeepRatios);
     let origin = format!("Measured by fio, {}: {sample_note}.", path.display());
     constants.set("disk_sync", &show_quantiles(&all), &origin);
     Ok(origin)
 }
 
 /// Sets the profile's link latency from a file of ping output. Returns the constant's origin.
-pub fn import_ping(path: &Path, constants: &mut Constants) -> Result<String, Error> {
-    let (trips, sample_note) = read(path, parse_ping)?;
-    let all = trips.one_way().completed(&constants.hardware.link_latency, Tail::Offset);
+pub fn import_ping(path: &Path, constants: &mut ProfileConstants) -> Result<String, Error> {
+    let (trips, sample_note) = read_quantiles_file(path, parse_ping)?;
+    let all = trips
+        .to_one_way()
+        .fill_missing_from(&constants.hardware.link_latency, TailExtrapolation::KeepDifferences);
     let origin = format!("Measured by ping, {}: {sample_note}.", path.display());
     constants.set("link_latency", &show_quantiles(&all), &origin);
     Ok(origin)
 }
 
 /// A distribution with a description of its samples, or an error message.
-type ParseResult = Result<(KnownQuantiles, String), String>;
+type ParsedQuantiles = Result<(KnownQuantiles, String), String>;
 
-fn read(path: &Path, parse: fn(&str) -> ParseResult) -> Result<(KnownQuantiles, String), Error> {
+fn read_quantiles_file(
+    path: &Path,
+    parse: fn(&str) -> ParsedQuantiles,
+) -> Result<(KnownQuantiles, String), Error> {
     let mut bytes = Vec::new();
-    let file = File::open(path).and_then(|file| host::text::decoded(BufReader::new(file)));
-    let length = file.and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    let parsed = match length.map_err(|why| Error::input(path, &why))? as u64 {
-        0..=BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),
+    let file = File::open(path).and_then(|file| host::text::utf8_reader(BufReader::new(file)));
+    let length = file.and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes));
+    let parsed = match length.map_err(|why| Error::unreadable_input(path, &why))? as u64 {
+        0..=INPUT_BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),
         _ => Err("the file is larger than the limit of 64 MB".to_string()),
     };
-    parsed.map_err(|why| Error::data(format!("{}: {why}", path.display())))
+    parsed.map_err(|why| Error::invalid_data(format!("{}: {why}", path.display())))
 }
 
-fn nanoseconds(number: f64) -> Option<u64> {
-    (0.0..=NS_MAX).contains(&number).then(|| rounded(number.round() as u64))
+fn checked_latency_ns(number: f64) -> Option<u64> {
+    (0.0..=LATENCY_NS_MAX).contains(&number).then(|| round_to_three_digits(number.round() as u64))
 }
 
-fn describe_samples(count: u64, what: &str) -> String {
+fn describe_sample_count(count: u64, what: &str) -> String {
     let few =
         if count < 1_000 { ", too few to estimate the tail (it needs thousands)" } else { "" };
-    format!("{}{few}", host::human::counted(count, what))
+    format!("{}{few}", host::human::format_count(count, what))
 }
 
-fn parse_fio(text: &str) -> ParseResult {
-    let report = last_report(text)?;
+fn parse_fio(text: &str) -> ParsedQuantiles {
+    let report = parse_last_report(text)?;
     let Some(first) = report.jobs.first() else {
         return Err(format!("this is not fio's JSON output; run: {FIO_COMMAND}"));
     };
     if let Some(job) = report.jobs.iter().find(|job| job.error > 0) {
-        return Err(format!("job {} failed with error {}", job.name(), job.error));
+        return Err(format!("job {} failed with error {}", job.quoted_name(), job.error));
     }
     let timed = report.jobs.iter().filter(|job| job.sync.lat_ns.max > 0);
     let Some(job) = timed.max_by_key(|job| job.sync.lat_ns.max) else {
-        let options = report.options(first);
+        let options = report.effective_options(first);
         let kind = options.rw.as_deref().unwrap_or("read");
         return Err(format!(
             "job {} (rw={kind}) measured no fsyncs; run: {FIO_COMMAND}",
-            first.name()
+            first.quoted_name()
         ));
     };
-    let name = job.name();
-    let options = report.options(job);
+    let name = job.quoted_name();
+    let options = report.effective_options(job);
     if options.sync_file_range.is_some() {
         return Err(format!(
             "job {name} measures sync_file_range, which flushes neither metadata nor the disk's \
@@ -101,42 +106,45 @@ fn parse_fio(text: &str) -> ParseResult {
         ));
     }
     let syncs = &job.sync.lat_ns;
-    let (Some(min), Some(max), Some(percentiles)) =
-        (syncs.min.and_then(nanoseconds), nanoseconds(syncs.max as f64), &syncs.percentile)
-    else {
+    let (Some(min), Some(max), Some(percentiles)) = (
+        syncs.min.and_then(checked_latency_ns),
+        checked_latency_ns(syncs.max as f64),
+        &syncs.percentile,
+    ) else {
         return Err(format!("job {name} has no fsync percentiles; run: {FIO_COMMAND}"));
     };
     // fio reports a percentile as the middle of a histogram bucket, which may exceed the maximum.
     let point = |(p, ns): (&String, &f64)| {
         let p = p.parse::<f64>().ok().filter(|p| (0.0..=100.0).contains(p))?;
-        Some(((p * 1e4).round() as u32, nanoseconds(*ns)?.min(max)))
+        Some(((p * 1e4).round() as u32, checked_latency_ns(*ns)?.min(max)))
     };
     let known = KnownQuantiles::from_points(
         percentiles.iter().filter_map(point).chain([(0, min), (P100, max)]),
     );
     let count = syncs.count.unwrap_or(job.write.total_ios);
     let block_size = options.bs.as_deref().unwrap_or("4k");
-    Ok((known, describe_samples(count, &format!("fsyncs of job {name}, bs={block_size}"))))
+    Ok((known, describe_sample_count(count, &format!("fsyncs of job {name}, bs={block_size}"))))
 }
 
 /// Parses the number of milliseconds at the start of `text`, and returns it in nanoseconds.
 fn parse_ms_as_ns(text: &str) -> Option<u64> {
     let number =
         text.trim_start().split(|c: char| !(c.is_ascii_digit() || c == '.' || c == ',')).next()?;
-    nanoseconds(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
+    checked_latency_ns(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
 }
 
 /// Returns the round-trip time in nanoseconds if `line` reports a reply.
-fn reply_time(line: &str) -> Option<u64> {
+fn parse_ping_rtt_ns(line: &str) -> Option<u64> {
     let is_reply = (line.contains("ttl=") || line.contains("from ")) && !line.contains("dup!");
     parse_ms_as_ns(line.split_once(" time=").or(line.split_once(" time<")).filter(|_| is_reply)?.1)
 }
 
 /// Returns the percentage of sequence numbers that are missing between the first reply and the
 /// last. The numbers have 16 bits, and restart after each `PING` header.
-fn loss_from_gaps(text: &str) -> Option<f64> {
+fn loss_percent_from_gaps(text: &str) -> Option<f64> {
     let number = |line: &str| {
-        reply_time(line).and(line.split_once("seq=")?.1.split(' ').next()?.parse::<u16>().ok())
+        parse_ping_rtt_ns(line)
+            .and(line.split_once("seq=")?.1.split(' ').next()?.parse::<u16>().ok())
     };
     let mut sent = 0;
     let mut answered = 0;
@@ -153,9 +161,9 @@ fn loss_from_gaps(text: &str) -> Option<f64> {
     (sent > 0).then(|| 100.0 * (sent - answered) as f64 / sent as f64)
 }
 
-fn parse_ping(text: &str) -> ParseResult {
+fn parse_ping(text: &str) -> ParsedQuantiles {
     let text = text.to_lowercase();
-    let trips: Vec<u64> = text.lines().filter_map(reply_time).collect();
+    let trips: Vec<u64> = text.lines().filter_map(parse_ping_rtt_ns).collect();
     let loss_percent = text.split_once("% packet loss").or(text.split_once("% loss"));
     let loss_percent =
         loss_percent.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
@@ -163,7 +171,7 @@ fn parse_ping(text: &str) -> ParseResult {
     // gaps. Round to parts per million, which is the precision of a fault's parameters.
     let loss_percent = loss_percent
         .into_iter()
-        .chain(loss_from_gaps(&text))
+        .chain(loss_percent_from_gaps(&text))
         .reduce(f64::max)
         .map(|loss_percent| (loss_percent * 1e4).round() / 1e4);
     let loss_note = loss_percent.filter(|loss_percent| *loss_percent > 0.0).map_or(String::new(), |loss_percent| {
@@ -173,10 +181,10 @@ fn parse_ping(text: &str) -> ParseResult {
              {flag}"
         )
     });
-    if let Some(samples) = Samples::new(&trips) {
+    if let Some(samples) = LatencySamples::new(&trips) {
         return Ok((
             samples.quantiles_minus(0),
-            describe_samples(samples.count(), "round trips") + &loss_note,
+            describe_sample_count(samples.count(), "round trips") + &loss_note,
         ));
     }
     let summary = text.split_once("min/avg/max").and_then(|(_, rest)| rest.split_once('='));
@@ -202,17 +210,18 @@ mod tests {
 
     use super::*;
 
-    fn complete(known: &KnownQuantiles) -> Quantiles {
-        known.completed(&parse_quantiles("1ms..2ms").unwrap(), Tail::Factor)
+    fn complete_quantiles(known: &KnownQuantiles) -> Quantiles {
+        known
+            .fill_missing_from(&parse_quantiles("1ms..2ms").unwrap(), TailExtrapolation::KeepRatios)
     }
 
     /// Returns the minimum, median and maximum in microseconds.
-    fn micros(parsed: ParseResult) -> [u64; 3] {
-        let all = complete(&parsed.unwrap().0);
+    fn min_median_max_us(parsed: ParsedQuantiles) -> [u64; 3] {
+        let all = complete_quantiles(&parsed.unwrap().0);
         [0, 500_000, 1_000_000].map(|p| all.at_ppm(p) / 1_000)
     }
 
-    fn job(min: u64, median: u64, max: u64) -> Value {
+    fn fio_job_json(min: u64, median: u64, max: u64) -> Value {
         let percentile = json!({"50.000000": median, "99.990000": max.saturating_add(90_000)});
         let syncs = json!({"min": min, "max": max, "N": 9_000, "percentile": percentile});
         json!({"jobname": "log", "error": 0, "sync": {"lat_ns": syncs}})
@@ -220,43 +229,48 @@ mod tests {
 
     #[test]
     fn slowest_job_with_fsyncs_is_used() {
-        let jobs = [job(0, 0, 0), job(100_000, 2_000_000, 8_000_000), job(1, 2, 3)];
+        let jobs = [
+            fio_job_json(0, 0, 0),
+            fio_job_json(100_000, 2_000_000, 8_000_000),
+            fio_job_json(1, 2, 3),
+        ];
         let text = format!("note: queue depth is capped\n{}\ndone", json!({"jobs": jobs}));
-        assert_eq!(micros(parse_fio(&text)), [100, 2_000, 8_000]);
+        assert_eq!(min_median_max_us(parse_fio(&text)), [100, 2_000, 8_000]);
         assert!(parse_fio(&text[..90]).unwrap_err().contains("truncated"));
     }
 
     #[test]
     fn last_status_report_is_used() {
-        let report = |max| json!({"jobs": [job(100_000, 300_000, max)]}).to_string();
+        let report = |max| json!({"jobs": [fio_job_json(100_000, 300_000, max)]}).to_string();
         let text = format!("{}\nlog: {{text}}\n{}\ndone", report(2_000_000), report(900_000_000));
-        assert_eq!(micros(parse_fio(&text)), [100, 300, 900_000]);
+        assert_eq!(min_median_max_us(parse_fio(&text)), [100, 300, 900_000]);
         assert!(parse_fio(&text[..text.len() - 20]).unwrap_err().contains("truncated"));
     }
 
     #[test]
     fn a_repeated_option_has_its_last_value() {
         let options = r#"{"fsync": "16", "fsync": "1", "bs": "2300"}"#;
-        let text = format!(r#"{{"global options": {options}, "jobs": [{}]}}"#, job(1, 2, 3));
+        let text =
+            format!(r#"{{"global options": {options}, "jobs": [{}]}}"#, fio_job_json(1, 2, 3));
         assert_eq!(parse_fio(&text).unwrap().1, "9,000 fsyncs of job \"log\", bs=2300");
     }
 
     #[test]
     fn sync_file_range_is_rejected() {
         let options = json!({"sync_file_range": "write:1"});
-        let report = json!({"global options": options, "jobs": [job(1, 2, 3)]});
+        let report = json!({"global options": options, "jobs": [fio_job_json(1, 2, 3)]});
         assert!(parse_fio(&report.to_string()).unwrap_err().contains("measures sync_file_range"));
     }
 
     #[test]
     fn unsuitable_job_is_rejected_with_the_correct_command() {
-        let reads = json!({"global options": {"rw": "randread"}, "jobs": [job(0, 0, 0)]});
+        let reads = json!({"global options": {"rw": "randread"}, "jobs": [fio_job_json(0, 0, 0)]});
         let why = parse_fio(&reads.to_string()).unwrap_err();
         assert!(
             why.contains("(rw=randread) measured no fsyncs") && why.contains("--fdatasync=1"),
             "{why}"
         );
-        let batched = json!({"global options": {"fsync": "16"}, "jobs": [job(1, 2, 3)]});
+        let batched = json!({"global options": {"fsync": "16"}, "jobs": [fio_job_json(1, 2, 3)]});
         assert!(parse_fio(&batched.to_string()).unwrap_err().contains("after 16 writes"));
         assert!(parse_fio("log: (g=0): rw=write").unwrap_err().contains("not fio's JSON output"));
     }
@@ -271,7 +285,7 @@ mod tests {
             "round-trip min/avg/max/stddev = 10.000/12.000/31.000/1.5 ms".to_string(),
         ];
         for text in texts {
-            assert_eq!(micros(parse_ping(&text)), [10_000, 12_000, 31_000], "{text}");
+            assert_eq!(min_median_max_us(parse_ping(&text)), [10_000, 12_000, 31_000], "{text}");
         }
         assert!(
             parse_ping("ttl=1 time=1 ms\n3 received, 25% packet loss")
@@ -318,10 +332,10 @@ mod tests {
             text in "(ttl= time=|seq=|min/avg/max|% loss|[0-9]{1,19}|[=/., \n{é]){0,14}",
             figures in [0u64..1 << 43, 0u64..1 << 43, 0u64..1 << 43],
         ) {
-            let jobs = json!({"jobs": [job(figures[0], figures[1], figures[2])]}).to_string();
+            let jobs = json!({"jobs": [fio_job_json(figures[0], figures[1], figures[2])]}).to_string();
             for (known, _) in [parse_ping(&text), parse_fio(&text), parse_fio(&jobs)].into_iter().flatten() {
-                let one_way = complete(&known.clone().with_median(&complete(&known)).one_way());
-                prop_assert!(one_way.at_ppm(1_000_000) <= complete(&known).at_ppm(1_000_000));
+                let one_way = complete_quantiles(&known.clone().with_median(&complete_quantiles(&known)).to_one_way());
+                prop_assert!(one_way.at_ppm(1_000_000) <= complete_quantiles(&known).at_ppm(1_000_000));
             }
         }
     }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::run::Probe;
-use super::samples::Samples;
+use super::run::HardwareProbe;
+use super::samples::LatencySamples;
 use crate::machine::shape::{P50, P99, P100, P999};
 
 #[derive(Serialize)]
 struct ProbeJson<'a> {
-    measured: BTreeMap<String, SamplesJson>,
+    measured: BTreeMap<String, SampleSummaryJson>,
     /// The constants that differ from the base profile's.
     constants: BTreeMap<&'a str, ConstantJson<'a>>,
     stands_out: Vec<String>,
@@ -19,7 +19,7 @@ struct ProbeJson<'a> {
 
 /// A summary of one kind of sample. Times are in milliseconds.
 #[derive(Serialize)]
-struct SamplesJson {
+struct SampleSummaryJson {
     samples: u64,
     p50: f64,
     p99: f64,
@@ -34,29 +34,29 @@ struct ConstantJson<'a> {
     origin: &'a str,
 }
 
-impl Probe {
+impl HardwareProbe {
     /// Formats the result as one line of JSON.
-    pub fn json(&self) -> String {
+    pub fn to_json(&self) -> String {
         let measured = self
-            .survey
-            .samples()
+            .measurements
+            .sorted_samples()
             .into_iter()
-            .map(|(kind, samples)| (kind.name(), summary(&samples)));
-        let constants = self.new_constants().into_iter();
+            .map(|(kind, samples)| (kind.json_key(), summarise_samples(&samples)));
+        let constants = self.changed_constants().into_iter();
         let constants = constants
             .map(|c| (c.name.as_str(), ConstantJson { value: &c.value, origin: &c.origin }));
-        kernel::json::line(&ProbeJson {
+        kernel::json::to_json_line(&ProbeJson {
             measured: measured.collect(),
             constants: constants.collect(),
             stands_out: self.findings(),
-            profile: self.profile(),
+            profile: self.profile_toml(),
         })
     }
 }
 
-fn summary(samples: &Samples) -> SamplesJson {
+fn summarise_samples(samples: &LatencySamples) -> SampleSummaryJson {
     let ms = |ns: u64| ns as f64 / 1e6;
     let [p50, p99, p999, max] = [P50, P99, P999, P100].map(|p| ms(samples.quantile(p)));
-    let p99_ci = samples.interval(P99).map(|bounds| bounds.map(ms));
-    SamplesJson { samples: samples.count(), p50, p99, p999, max, p99_ci }
+    let p99_ci = samples.confidence_interval(P99).map(|bounds| bounds.map(ms));
+    SampleSummaryJson { samples: samples.count(), p50, p99, p999, max, p99_ci }
 }

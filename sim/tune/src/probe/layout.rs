@@ -5,46 +5,56 @@
 use std::path::Path;
 use std::time::Duration;
 
-use host::text::quoted;
+use host::text::shell_quote;
 use host::unit::nanos;
-use report::glossary::head;
-use report::layout::{Layout, Part};
-use report::table::row;
-use report::text::grouped;
+use report::glossary::checked_heading;
+use report::layout::{ReportDocument, SectionPart};
+use report::table::table_row;
+use report::text::format_thousands;
 
-use super::run::Probe;
-use super::samples::Samples;
+use super::run::HardwareProbe;
+use super::samples::LatencySamples;
 use super::survey::SampleKind;
-use crate::machine::constants::Constant;
+use crate::machine::constants::ProfileConstant;
 use crate::machine::shape::{P50, P99, P100, P999};
-use crate::machine::{describe_latencies, format_ns, fsync_latency, round_trip};
+use crate::machine::{describe_latencies, format_ns, fsync_latency, round_trip_time};
 
 /// The limit that etcd's FAQ recommends for the 99th percentile of the log's fsync latency.
-const SYNC_P99_MAX: Duration = Duration::from_millis(10);
+const ADVISED_FSYNC_P99_MAX: Duration = Duration::from_millis(10);
 /// Longer stalls are reported as a finding. This is a third of the shortest common election
 /// timeout.
-const NOTABLE_STALL: Duration = Duration::from_millis(50);
+const STALL_REPORT_THRESHOLD: Duration = Duration::from_millis(50);
 
-impl Probe {
+impl HardwareProbe {
     /// Lays out the result for the terminal or an HTML report. `file` is where the profile was
     /// written.
-    pub fn layout(&self, program: &str, file: Option<&Path>) -> Layout {
-        let mut layout = Layout::new("probe");
-        layout.intro(&describe_latencies(&self.constants.hardware));
-        let mut rows = vec![row(["", "samples", "p50", "p99", "p99.9", "max"])];
-        for (kind, samples) in self.survey.samples() {
+    pub fn report_layout(&self, program: &str, file: Option<&Path>) -> ReportDocument {
+        let mut layout = ReportDocument::new("probe");
+        layout.add_intro(&describe_latencies(&self.constants.hardware));
+        let mut rows = vec![table_row(["", "samples", "p50", "p99", "p99.9", "max"])];
+        for (kind, samples) in self.measurements.sorted_samples() {
             let times = [P50, P99, P999, P100].map(|p| format_ns(samples.quantile(p)));
-            rows.push([kind.label(), grouped(samples.count())].into_iter().chain(times).collect());
+            rows.push(
+                [kind.label(), format_thousands(samples.count())]
+                    .into_iter()
+                    .chain(times)
+                    .collect(),
+            );
         }
-        layout
-            .section(const { head("measured") }, (rows.len() > 1).then_some(Part::Table(rows, 1)));
-        layout.section(
-            const { head("confidence") },
-            self.confidence_notes().into_iter().map(Part::Text),
+        layout.add_section(
+            const { checked_heading("measured") },
+            (rows.len() > 1).then_some(SectionPart::Table(rows, 1)),
         );
-        layout.section(const { head("findings") }, self.findings().into_iter().map(Part::Text));
-        let new = self.new_constants();
-        let describe = |c: &&Constant| {
+        layout.add_section(
+            const { checked_heading("confidence") },
+            self.confidence_notes().into_iter().map(SectionPart::Text),
+        );
+        layout.add_section(
+            const { checked_heading("findings") },
+            self.findings().into_iter().map(SectionPart::Text),
+        );
+        let new = self.changed_constants();
+        let describe = |c: &&ProfileConstant| {
             if c.value.contains(',') { c.name.clone() } else { format!("{} {}", c.name, c.value) }
         };
         let list = if new.is_empty() {
@@ -52,9 +62,9 @@ impl Probe {
         } else {
             new.iter().map(describe).collect::<Vec<_>>().join(", ")
         };
-        let mut parts = vec![Part::Text(format!(
+        let mut parts = vec![SectionPart::Text(format!(
             "New constants: {list}. All others come from {}.",
-            self.config.machine.name()
+            self.config.machine.profile_name()
         ))];
         let lacks = |name: &str| {
             self.config.machine.profile.is_none() && new.iter().all(|c| c.name != name)
@@ -64,55 +74,57 @@ impl Probe {
             ("disk_sync", "fsync latency", "a directory, --fio or --fsync"),
         ] {
             parts.extend(lacks(name).then(|| {
-                Part::Text(format!(
+                SectionPart::Text(format!(
                     "The {what} does not describe your hardware; to set it, give {how}."
                 ))
             }));
         }
         if let Some(path) = file {
-            parts.push(Part::Code(format!(
+            parts.push(SectionPart::Code(format!(
                 "{program} tune --profile {}",
-                quoted(&path.to_string_lossy())
+                shell_quote(&path.to_string_lossy())
             )));
         }
-        layout.section(const { head("profile") }, parts);
+        layout.add_section(const { checked_heading("profile") }, parts);
         layout
     }
 
     fn confidence_notes(&self) -> Vec<String> {
         let mut lines = self.notes.clone();
-        let without_samples = self.survey.ns.iter().filter(|(_, ns)| ns.is_empty());
+        let without_samples = self.measurements.samples_ns.iter().filter(|(_, ns)| ns.is_empty());
         lines.extend(without_samples.map(|(kind, _)| {
             format!("{}: no samples, so it is not in the profile.", kind.label())
         }));
         for (kind, samples) in self
-            .survey
-            .samples()
+            .measurements
+            .sorted_samples()
             .into_iter()
-            .filter(|(kind, _)| !matches!(kind, SampleKind::Append | SampleKind::Wake))
+            .filter(|(kind, _)| !matches!(kind, SampleKind::Append | SampleKind::ThreadWakeup))
         {
-            let [p99, p999] = [P99, P999].map(|p| match samples.interval(p) {
+            let [p99, p999] = [P99, P999].map(|p| match samples.confidence_interval(p) {
                 Some([low, high]) => format!("{} to {}", format_ns(low), format_ns(high)),
                 None => "needs more samples".to_string(),
             });
-            let ns = &self.survey.ns[kind];
+            let ns = &self.measurements.samples_ns[kind];
             let (first, second) = ns.split_at(ns.len() / 2);
-            let halves =
-                Samples::new(first).zip(Samples::new(second)).map_or(String::new(), |(a, b)| {
+            let halves = LatencySamples::new(first).zip(LatencySamples::new(second)).map_or(
+                String::new(),
+                |(a, b)| {
                     format!(
                         "; p99 was {} in the first half and {} in the second",
                         format_ns(a.quantile(P99)),
                         format_ns(b.quantile(P99))
                     )
-                });
+                },
+            );
             lines.push(format!("{}: p99 {p99}, p99.9 {p999}{halves}.", kind.label()));
         }
-        if !self.survey.ns.is_empty() {
+        if !self.measurements.samples_ns.is_empty() {
             lines.push(format!(
                 "These are 95% confidence intervals, assuming that the host's behaviour does not \
                  change. Events rarer than once in {} were probably missed, so measure for \
                  longer, and at a busy time.",
-                format_ns(nanos(self.survey.time))
+                format_ns(nanos(self.measurements.sampling_duration))
             ));
         }
         lines
@@ -122,30 +134,30 @@ impl Probe {
         let machine = &self.constants.hardware;
         let time = |d: Duration| format_ns(nanos(d));
         let mut lines = Vec::new();
-        if self.survey.in_memory {
+        if self.measurements.is_in_memory_fs {
             lines.push(
                 "This directory is on an in-memory file system, so its fsyncs do not measure a \
                  disk."
                     .to_string(),
             );
         }
-        if fsync_latency(machine, P99) > SYNC_P99_MAX {
+        if fsync_latency(machine, P99) > ADVISED_FSYNC_P99_MAX {
             lines.push(format!(
                 "The p99 fsync latency is {}. That can delay 1 write in 100, and the writes \
                  queued behind it, by as much. etcd recommends less than {}.",
                 time(fsync_latency(machine, P99)),
-                time(SYNC_P99_MAX)
+                time(ADVISED_FSYNC_P99_MAX)
             ));
         }
         let max_timer_delay = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(P100)));
-        let max_link_delay = round_trip(machine, P100) - round_trip(machine, P50);
+        let max_link_delay = round_trip_time(machine, P100) - round_trip_time(machine, P50);
         let worst = [
             (fsync_latency(machine, P100), "disk"),
             (max_link_delay, "link"),
             (max_timer_delay, "process"),
         ];
         if let Some((stall, component)) =
-            worst.into_iter().max().filter(|(stall, _)| *stall > NOTABLE_STALL)
+            worst.into_iter().max().filter(|(stall, _)| *stall > STALL_REPORT_THRESHOLD)
         {
             lines.push(format!(
                 "At worst, the {component} stalls for {}. A shorter election timeout may mistake that \
@@ -153,7 +165,7 @@ impl Probe {
                 time(stall)
             ));
         }
-        let trip = round_trip(machine, P50);
+        let trip = round_trip_time(machine, P50);
         let sync = fsync_latency(machine, P50);
         lines.push(format!(
             "A commit takes one round trip and one fsync, typically {} in total. The {} accounts \

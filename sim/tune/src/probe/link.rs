@@ -13,56 +13,56 @@ use std::time::{Duration, Instant};
 
 use host::real::Machine;
 use host::unit::{Rate, nanos};
-use host::{Addr, Chunks, Class, Conn, Host, Receiver, Sender, Style};
+use host::{Addr, Chunks, Conn, DeliveryMode, Host, IoClass, Receiver, Sender};
 
 use super::disk::{random_bytes, transfer_rate};
 use kernel::error::Error;
 
-const PORT: u16 = 7411;
+const DEFAULT_ECHO_PORT: u16 = 7411;
 const PING: &[u8] = b"wavetank probe 1?";
 const PONG: &[u8] = b"wavetank probe 1!";
-const CLASS: Class = Class("probe");
+const PROBE_TRAFFIC_CLASS: IoClass = IoClass("probe");
 /// The size of the messages that measure bandwidth.
-const BULK_SIZE: u64 = 256 << 10;
+const BULK_MESSAGE_BYTES: u64 = 256 << 10;
 /// The timeout for connecting and for the first response. `IO_TIMEOUT` applies after that.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Appends the default port to `input`, unless it already has a port.
-fn address(input: &str) -> Addr {
+fn with_default_port(input: &str) -> Addr {
     Addr(match input.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
-        Ok(bare) => format!("[{bare}]:{PORT}"),
+        Ok(bare) => format!("[{bare}]:{DEFAULT_ECHO_PORT}"),
         Err(_) if input.contains(':') => input.to_string(),
-        Err(_) => format!("{input}:{PORT}"),
+        Err(_) => format!("{input}:{DEFAULT_ECHO_PORT}"),
     })
 }
 
 /// Returns `count` loopback addresses whose ports are currently free.
-pub fn free_addresses(count: usize) -> io::Result<Vec<String>> {
+pub fn free_loopback_addresses(count: usize) -> io::Result<Vec<String>> {
     let held: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     held?.iter().map(|held| Ok(held.local_addr()?.to_string())).collect()
 }
 
 /// The server that responds to probes. It runs until it is dropped.
-pub struct Echo {
+pub struct EchoServer {
     /// The listening address.
     pub address: Addr,
-    activity: mpsc::Receiver<()>,
+    activity_rx: mpsc::Receiver<()>,
     _machine: Machine,
 }
 
-impl Echo {
+impl EchoServer {
     /// Starts listening on `input`, a host with an optional port.
-    pub fn listen(input: &str) -> Result<Echo, Error> {
-        let address = address(input);
+    pub fn listen(input: &str) -> Result<EchoServer, Error> {
+        let address = with_default_port(input);
         let failed = |why: io::Error| Error::io(Path::new("--listen"), &why);
         let machine = Machine::diskless("echo")
-            .max_frame(BULK_SIZE)
+            .max_frame(BULK_MESSAGE_BYTES)
             .max_connections(128)
             .start()
             .map_err(failed)?;
         let (error_tx, error_rx) = mpsc::channel();
-        let (activity_tx, activity) = mpsc::sync_channel(1);
+        let (activity_tx, activity_rx) = mpsc::sync_channel(1);
         let host = machine.host();
         let listen_addr = address.clone();
         machine.host().thread("echo").spawn("accept", async move {
@@ -78,7 +78,7 @@ impl Echo {
         });
         match error_rx.recv() {
             Ok(why) => Err(failed(why)),
-            Err(_) => Ok(Echo { address, activity, _machine: machine }),
+            Err(_) => Ok(EchoServer { address, activity_rx, _machine: machine }),
         }
     }
 
@@ -86,7 +86,7 @@ impl Echo {
     pub fn wait_until_idle(self, idle: Duration) {
         // Check only once per second, because waking this thread for every request would affect the
         // measurement.
-        while self.activity.recv_timeout(idle).is_ok() {
+        while self.activity_rx.recv_timeout(idle).is_ok() {
             std::thread::sleep(Duration::from_secs(1));
         }
     }
@@ -94,27 +94,32 @@ impl Echo {
 
 async fn serve_connection(host: Host, conn: Conn, activity_tx: mpsc::SyncSender<()>) {
     let (mut sender, mut receiver) = conn.split();
-    while let Some(Ok(Some(message))) = host.clock().within(IO_TIMEOUT, receiver.recv()).await {
-        if message.len() == BULK_SIZE {
+    while let Some(Ok(Some(message))) = host.clock().timeout(IO_TIMEOUT, receiver.recv()).await {
+        if message.len() == BULK_MESSAGE_BYTES {
             continue;
         }
-        if message.to_bytes() != PING || sender.try_send(CLASS, PONG.to_vec().into()).is_err() {
+        if message.to_bytes() != PING
+            || sender.try_send(PROBE_TRAFFIC_CLASS, PONG.to_vec().into()).is_err()
+        {
             return;
         }
         let _ = activity_tx.try_send(());
     }
 }
 
-/// The client's connection to a peer's [`Echo`].
-pub struct Link(Host, Sender, Receiver);
+/// The client's connection to a peer's [`EchoServer`].
+pub struct EchoConnection(Host, Sender, Receiver);
 
-impl Link {
+impl EchoConnection {
     /// Connects to `peer`, and checks that it responds.
-    pub async fn connect(host: Host, peer: &str) -> io::Result<Link> {
+    pub async fn connect(host: Host, peer: &str) -> io::Result<EchoConnection> {
         let handshake = async {
-            let (sender, receiver) =
-                host.net().dial(&address(peer), CONNECT_TIMEOUT, Style::Stream).await?.split();
-            let mut link = Link(host, sender, receiver);
+            let (sender, receiver) = host
+                .net()
+                .dial(&with_default_port(peer), CONNECT_TIMEOUT, DeliveryMode::Stream)
+                .await?
+                .split();
+            let mut link = EchoConnection(host, sender, receiver);
             link.ping(CONNECT_TIMEOUT).await.map(|_| link)
         };
         let hint = "is `wavetank probe --listen` running there, and is its port open?";
@@ -122,18 +127,18 @@ impl Link {
     }
 
     /// Measures one round trip, in nanoseconds.
-    pub async fn round_trip(&mut self) -> io::Result<u64> {
+    pub async fn measure_round_trip(&mut self) -> io::Result<u64> {
         self.ping(IO_TIMEOUT).await
     }
 
     async fn ping(&mut self, timeout: Duration) -> io::Result<u64> {
-        let Link(host, sender, receiver) = self;
+        let EchoConnection(host, sender, receiver) = self;
         let start = Instant::now();
         let exchange = async {
-            sender.send(CLASS, PING.to_vec().into()).await?;
+            sender.send(PROBE_TRAFFIC_CLASS, PING.to_vec().into()).await?;
             receiver.recv().await
         };
-        let why = match host.clock().within(timeout, exchange).await.transpose()? {
+        let why = match host.clock().timeout(timeout, exchange).await.transpose()? {
             Some(Some(message)) if message.to_bytes() == PONG => return Ok(nanos(start.elapsed())),
             Some(Some(_)) => "the peer's response is not from `wavetank probe`".to_string(),
             Some(None) => "the peer closed the connection".to_string(),
@@ -144,17 +149,20 @@ impl Link {
 
     /// Measures the bandwidth by sending at most `bytes`, for about `time` at most, and waiting
     /// until the peer has received them.
-    pub async fn bandwidth(&mut self, bytes: u64, time: Duration) -> io::Result<Rate> {
-        let message = Chunks::from(random_bytes(BULK_SIZE));
+    pub async fn measure_bandwidth(&mut self, bytes: u64, time: Duration) -> io::Result<Rate> {
+        let message = Chunks::from(random_bytes(BULK_MESSAGE_BYTES));
         let start = Instant::now();
         let mut sent = 0;
-        while sent == 0 || (sent + BULK_SIZE <= bytes && start.elapsed() < time) {
-            let result =
-                self.0.clock().within(IO_TIMEOUT, self.1.send(CLASS, message.clone())).await;
+        while sent == 0 || (sent + BULK_MESSAGE_BYTES <= bytes && start.elapsed() < time) {
+            let result = self
+                .0
+                .clock()
+                .timeout(IO_TIMEOUT, self.1.send(PROBE_TRAFFIC_CLASS, message.clone()))
+                .await;
             result.ok_or(io::ErrorKind::TimedOut)??;
-            sent += BULK_SIZE;
+            sent += BULK_MESSAGE_BYTES;
         }
-        self.round_trip().await?;
+        self.measure_round_trip().await?;
         Ok(transfer_rate(sent, start))
     }
 }
@@ -165,7 +173,8 @@ mod tests {
 
     #[test]
     fn port_is_optional() {
-        let full = ["db1", "db1:9", "::1", "[::1]", "[::1]:9"].map(|input| address(input).0);
+        let full =
+            ["db1", "db1:9", "::1", "[::1]", "[::1]:9"].map(|input| with_default_port(input).0);
         assert_eq!(full, ["db1:7411", "db1:9", "[::1]:7411", "[::1]:7411", "[::1]:9"]);
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use host::settings::Settings;
 use host::unit::Size;
 use kernel::error::Error;
-use kernel::parallel::Stop;
+use kernel::parallel::ShouldStopFn;
 use kernel::profile::Hardware;
 use kernel::session::Session;
 
-use super::disk::Scratch;
+use super::disk::ScratchDir;
 use super::import;
-use super::survey::{Survey, SurveyConfig};
-use crate::machine::constants::{Constant, Constants};
+use super::survey::{HostMeasurements, MeasurementConfig};
+use crate::machine::constants::{ProfileConstant, ProfileConstants};
 use crate::machine::{MachineSpec, describe_latencies};
 
 /// The inputs from which a profile is built.
@@ -21,66 +21,88 @@ use crate::machine::{MachineSpec, describe_latencies};
 pub struct ProbeConfig {
     /// The base profile, and overrides for its latencies.
     pub machine: MachineSpec,
-    /// A file with the JSON output of `fio`.
-    pub fio: Option<PathBuf>,
-    /// A file with the output of `ping`.
-    pub ping: Option<PathBuf>,
+    /// A file with the JSON output of `fio_output_file`.
+    pub fio_output_file: Option<PathBuf>,
+    /// A file with the output of `ping_output_file`.
+    pub ping_output_file: Option<PathBuf>,
     /// A directory on the disk to measure.
-    pub dir: Option<PathBuf>,
-    /// The addresses of peers that run an [`Echo`](super::Echo).
+    pub disk_dir: Option<PathBuf>,
+    /// The addresses of peers that run an [`EchoServer`](super::EchoServer).
     pub peers: Vec<String>,
     /// How long to measure.
-    pub time: Duration,
-    /// The maximum number of bytes written to `dir`, and sent to each peer.
-    pub bytes: Size,
+    pub duration: Duration,
+    /// The maximum number of bytes written to `disk_dir`, and sent to each peer.
+    pub max_bytes: Size,
     /// The size of the record that is appended before each fsync.
-    pub value: Size,
+    pub record_size: Size,
     /// Fsyncs per second.
-    pub rate: u64,
+    pub fsyncs_per_sec: u64,
 }
 
 /// A profile, and the measurements that it is based on.
-pub struct Probe {
+pub struct HardwareProbe {
     pub(super) config: ProbeConfig,
-    pub(super) survey: Survey,
-    pub(super) constants: Constants,
+    pub(super) measurements: HostMeasurements,
+    pub(super) constants: ProfileConstants,
     /// The unmodified base profile.
-    base: Constants,
+    base_profile: ProfileConstants,
     /// Notes on estimated percentiles, and on the number of samples in imported files.
     pub(super) notes: Vec<String>,
 }
 
-impl Probe {
+impl HardwareProbe {
     /// Builds a profile from the inputs in `config` that need no measurement.
-    pub fn new(session: &Session, config: ProbeConfig) -> Result<Probe, Error> {
-        let base = Constants::load(session, config.machine.name())?;
-        let mut constants = config.machine.constants(session)?;
-        let mut notes = Vec::from_iter(config.machine.estimate_note());
-        if let Some(path) = &config.fio {
+    pub fn new(session: &Session, config: ProbeConfig) -> Result<HardwareProbe, Error> {
+        let base_profile = ProfileConstants::load(session, config.machine.profile_name())?;
+        let mut constants = config.machine.load_constants(session)?;
+        let mut notes = Vec::from_iter(config.machine.tail_estimate_note());
+        if let Some(path) = &config.fio_output_file {
             notes.push(import::import_fio(path, &mut constants)?);
         }
-        if let Some(path) = &config.ping {
+        if let Some(path) = &config.ping_output_file {
             notes.push(import::import_ping(path, &mut constants)?);
         }
-        Ok(Probe { config, survey: Survey::default(), constants, base, notes })
+        Ok(HardwareProbe {
+            config,
+            measurements: HostMeasurements::default(),
+            constants,
+            base_profile,
+            notes,
+        })
     }
 
     /// Measures the disk, the links and the timers. If `stop` interrupts it, the profile uses the
     /// samples taken so far.
-    pub fn measure(&mut self, stop: Stop<'_>) -> Result<(), Error> {
-        let ProbeConfig { time, bytes, value, rate, ref dir, ref peers, .. } = self.config;
-        let scratch =
-            dir.as_deref().map(|dir| Scratch::create_in(dir, bytes, "--bytes")).transpose()?;
-        let plan =
-            SurveyConfig { scratch: scratch.as_ref(), writers: 1, peers, bytes, value, rate };
+    pub fn measure(&mut self, stop: ShouldStopFn<'_>) -> Result<(), Error> {
+        let ProbeConfig {
+            duration,
+            max_bytes,
+            record_size,
+            fsyncs_per_sec,
+            ref disk_dir,
+            ref peers,
+            ..
+        } = self.config;
+        let scratch = disk_dir
+            .as_deref()
+            .map(|dir| ScratchDir::create_in(dir, max_bytes, "--bytes"))
+            .transpose()?;
+        let plan = MeasurementConfig {
+            scratch_dir: scratch.as_ref(),
+            writer_count: 1,
+            peers,
+            max_bytes,
+            record_size,
+            fsyncs_per_sec,
+        };
         // Reserve an eighth of the time for the bandwidth tests.
-        self.survey.measure_latencies(&plan, time * 7 / 8, stop)?;
-        self.survey.measure_bandwidths(&plan, time / 8, stop)?;
-        self.survey.update_profile(&plan, &mut self.constants)
+        self.measurements.measure_latencies(&plan, duration * 7 / 8, stop)?;
+        self.measurements.measure_bandwidths(&plan, duration / 8, stop)?;
+        self.measurements.update_profile(&plan, &mut self.constants)
     }
 
     /// Returns the text of the profile file.
-    pub fn profile(&self) -> String {
+    pub fn profile_toml(&self) -> String {
         self.constants.to_toml(&format!(
             "Profile from `probe`: {}.",
             describe_latencies(&self.constants.hardware)
@@ -88,8 +110,8 @@ impl Probe {
     }
 
     /// The constants that differ from the base profile's.
-    pub(super) fn new_constants(&self) -> Vec<&Constant> {
+    pub(super) fn changed_constants(&self) -> Vec<&ProfileConstant> {
         let all = Hardware::fields().into_iter().filter_map(|field| self.constants.get(field.name));
-        all.filter(|constant| self.base.get(&constant.name) != Some(constant)).collect()
+        all.filter(|constant| self.base_profile.get(&constant.name) != Some(constant)).collect()
     }
 }

@@ -16,14 +16,14 @@ const PROFILE_QUANTILES: [u32; 15] = [
 
 /// A sorted, non-empty list of times in nanoseconds.
 #[derive(Clone, Debug)]
-pub struct Samples(Vec<u64>);
+pub struct LatencySamples(Vec<u64>);
 
-impl Samples {
+impl LatencySamples {
     /// Sorts a copy of `ns`. Returns `None` if it is empty.
-    pub fn new(ns: &[u64]) -> Option<Samples> {
+    pub fn new(ns: &[u64]) -> Option<LatencySamples> {
         let mut sorted = ns.to_vec();
         sorted.sort_unstable();
-        (!sorted.is_empty()).then_some(Samples(sorted))
+        (!sorted.is_empty()).then_some(LatencySamples(sorted))
     }
 
     /// The number of samples, at least 1.
@@ -38,7 +38,7 @@ impl Samples {
 
     /// Returns the 95% confidence interval of quantile `p`, or `None` if there are too few samples
     /// beyond it.
-    pub fn interval(&self, p: u32) -> Option<[u64; 2]> {
+    pub fn confidence_interval(&self, p: u32) -> Option<[u64; 2]> {
         let n = self.0.len() as f64;
         let p = f64::from(p) / f64::from(P100);
         let margin = 1.96 * (n * p * (1.0 - p)).sqrt();
@@ -50,13 +50,14 @@ impl Samples {
     /// digits.
     pub fn quantiles_minus(&self, ns: u64) -> KnownQuantiles {
         KnownQuantiles::from_points(
-            PROFILE_QUANTILES.map(|p| (p, rounded(self.quantile(p).saturating_sub(ns)))),
+            PROFILE_QUANTILES
+                .map(|p| (p, round_to_three_digits(self.quantile(p).saturating_sub(ns)))),
         )
     }
 }
 
 /// Rounds to three significant digits. More would overstate the precision of a measurement.
-pub fn rounded(n: u64) -> u64 {
+pub fn round_to_three_digits(n: u64) -> u64 {
     let unit = 10u64.pow(n.max(1).ilog10().saturating_sub(2));
     n.saturating_add(unit / 2) / unit * unit
 }
@@ -70,14 +71,14 @@ mod tests {
 
     #[test]
     fn quantiles_are_observed_values() {
-        let samples = Samples::new(&(1..=200).rev().collect::<Vec<_>>()).unwrap();
+        let samples = LatencySamples::new(&(1..=200).rev().collect::<Vec<_>>()).unwrap();
         assert_eq!([0, P50, P99, P100].map(|p| samples.quantile(p)), [1, 100, 198, 200]);
         assert_eq!(
-            samples.interval(P99),
+            samples.confidence_interval(P99),
             None,
             "two samples above p99 are too few for an interval"
         );
-        assert_eq!([0, 999, 1_235, 99_960].map(rounded), [0, 999, 1_240, 100_000]);
+        assert_eq!([0, 999, 1_235, 99_960].map(round_to_three_digits), [0, 999, 1_240, 100_000]);
     }
 
     #[test]
@@ -85,7 +86,8 @@ mod tests {
         let mut rng = Rng::from_key([7; 32]);
         let covers = |_: &u32| {
             let values: Vec<u64> = (0..2_000).map(|_| rng.below(1_000_000)).collect();
-            let [low, high] = Samples::new(&values).unwrap().interval(P99).unwrap();
+            let [low, high] =
+                LatencySamples::new(&values).unwrap().confidence_interval(P99).unwrap();
             (low..=high).contains(&990_000)
         };
         let covered = (0..400).filter(covers).count();

@@ -16,17 +16,17 @@ use std::time::{Duration, Instant};
 
 use host::Host;
 use host::real::Machine;
-use host::unit::{Rate, Size, nanos, show, show_quantiles, show_rate, show_size};
+use host::unit::{Rate, Size, nanos, show_duration, show_quantiles, show_rate, show_size};
 
-use super::disk::{self, Log, Scratch};
-use super::link::Link;
-use super::samples::{Samples, rounded};
-use crate::machine::constants::Constants;
+use super::disk::{self, FsyncProbeLog, ScratchDir};
+use super::link::EchoConnection;
+use super::samples::{LatencySamples, round_to_three_digits};
+use crate::machine::constants::ProfileConstants;
 use crate::machine::shape::P50;
 use kernel::date::today;
 use kernel::error::Error;
-use kernel::parallel::Stop;
-use report::progress::Progress;
+use kernel::parallel::ShouldStopFn;
+use report::progress::ProgressLine;
 
 /// The interval between samples of round trips or timers. It is not a multiple of the timer
 /// resolution.
@@ -34,23 +34,23 @@ const SAMPLE_INTERVAL: Duration = Duration::from_micros(7_300);
 /// How often to check whether the measurement has finished or was stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a disk or peer may overrun the measurement time before the probe fails.
-const GRACE_PERIOD: Duration = Duration::from_secs(40);
+const OVERRUN_GRACE_PERIOD: Duration = Duration::from_secs(40);
 
 /// The parameters of a measurement.
-pub struct SurveyConfig<'a> {
+pub struct MeasurementConfig<'a> {
     /// A directory on the disk to measure.
-    pub scratch: Option<&'a Scratch>,
+    pub scratch_dir: Option<&'a ScratchDir>,
     /// The number of concurrent writers, each with its own file. They represent members that share
     /// the disk.
-    pub writers: u64,
+    pub writer_count: u64,
     /// The addresses of the peers to measure.
     pub peers: &'a [String],
     /// The maximum number of bytes to write: half for fsyncs, and half for the bandwidth test.
-    pub bytes: Size,
+    pub max_bytes: Size,
     /// The size of the record that is appended before each fsync.
-    pub value: Size,
+    pub record_size: Size,
     /// The fsyncs per second of each writer.
-    pub rate: u64,
+    pub fsyncs_per_sec: u64,
 }
 
 /// The operation that a sample measures.
@@ -63,9 +63,9 @@ pub enum SampleKind {
     /// A round trip to this peer.
     RoundTrip(String),
     /// How late a timer fired.
-    Timer,
+    TimerLateness,
     /// How long a thread took to wake.
-    Wake,
+    ThreadWakeup,
 }
 
 impl SampleKind {
@@ -73,39 +73,39 @@ impl SampleKind {
     pub fn label(&self) -> String {
         match self {
             SampleKind::Fsync => "fsync".to_string(),
-            SampleKind::Wake => "thread wake-up".to_string(),
-            SampleKind::Timer => "timer delay".to_string(),
-            SampleKind::Append | SampleKind::RoundTrip(_) => self.name(),
+            SampleKind::ThreadWakeup => "thread wake-up".to_string(),
+            SampleKind::TimerLateness => "timer delay".to_string(),
+            SampleKind::Append | SampleKind::RoundTrip(_) => self.json_key(),
         }
     }
 
     /// The key in the JSON output.
-    pub fn name(&self) -> String {
+    pub fn json_key(&self) -> String {
         match self {
             SampleKind::Append => "append".to_string(),
             SampleKind::Fsync => "sync".to_string(),
             SampleKind::RoundTrip(peer) => format!("round trip to {peer}"),
-            SampleKind::Wake => "thread wakes".to_string(),
-            SampleKind::Timer => "timer late".to_string(),
+            SampleKind::ThreadWakeup => "thread wakes".to_string(),
+            SampleKind::TimerLateness => "timer late".to_string(),
         }
     }
 }
 
 /// The measurements of a host.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct HostMeasurements {
     /// The samples of each kind, in nanoseconds, in the order in which they were taken.
-    pub ns: BTreeMap<SampleKind, Vec<u64>>,
+    pub samples_ns: BTreeMap<SampleKind, Vec<u64>>,
     /// The bandwidths, by the name of their profile constant.
     bandwidths: BTreeMap<&'static str, Rate>,
     /// The total duration of the sampling.
-    pub time: Duration,
+    pub sampling_duration: Duration,
     /// Whether the directory is on an in-memory file system.
-    pub in_memory: bool,
+    pub is_in_memory_fs: bool,
 }
 
 /// A group of measurement tasks. Like a node, each runs on its own `Machine`.
-struct TaskGroup<T> {
+struct MeasurementTasks<T> {
     /// Each running task's label for error messages, and the channel for its result.
     pending: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
     machines: Vec<Machine>,
@@ -113,9 +113,9 @@ struct TaskGroup<T> {
     stopped: Arc<AtomicBool>,
 }
 
-impl<T: Send + 'static> TaskGroup<T> {
-    fn new() -> TaskGroup<T> {
-        TaskGroup { pending: Vec::new(), machines: Vec::new(), stopped: Arc::default() }
+impl<T: Send + 'static> MeasurementTasks<T> {
+    fn new() -> MeasurementTasks<T> {
+        MeasurementTasks { pending: Vec::new(), machines: Vec::new(), stopped: Arc::default() }
     }
 
     fn start<F>(
@@ -141,16 +141,16 @@ impl<T: Send + 'static> TaskGroup<T> {
 
     /// Waits for all tasks, which should finish in about `time`, and returns their results. The
     /// first error stops them all.
-    fn results(mut self, time: Duration, stop: Stop<'_>) -> Result<Vec<T>, Error> {
+    fn wait_for_results(mut self, time: Duration, stop: ShouldStopFn<'_>) -> Result<Vec<T>, Error> {
         let started = Instant::now();
         let mut results = Vec::new();
-        let mut progress = Progress::new("measuring", time.as_secs());
+        let mut progress = ProgressLine::new("measuring", time.as_secs());
         while !self.pending.is_empty() && !stop() {
             std::thread::sleep(POLL_INTERVAL);
             progress.tick_elapsed();
             for (label, result) in std::mem::take(&mut self.pending) {
                 match result.try_recv() {
-                    Err(TryRecvError::Empty) if started.elapsed() < time + GRACE_PERIOD => {
+                    Err(TryRecvError::Empty) if started.elapsed() < time + OVERRUN_GRACE_PERIOD => {
                         self.pending.push((label, result))
                     }
                     outcome => {
@@ -166,7 +166,7 @@ impl<T: Send + 'static> TaskGroup<T> {
     }
 }
 
-impl<T> Drop for TaskGroup<T> {
+impl<T> Drop for MeasurementTasks<T> {
     /// Stops all tasks, so that none is still writing when the scratch directory is removed.
     fn drop(&mut self) {
         self.stopped.store(true, Ordering::SeqCst);
@@ -186,7 +186,7 @@ struct Ticker {
 impl Ticker {
     /// Blocks the thread until the next tick. Returns false if there are no more ticks. Host timers
     /// are not used, because they have millisecond resolution and a different phase on each host.
-    fn wait(&self) -> bool {
+    fn wait_for_tick(&self) -> bool {
         let now = nanos(self.started.elapsed());
         let interval = nanos(self.interval);
         let due = Duration::from_nanos(now + interval - now % interval);
@@ -208,10 +208,10 @@ async fn sample_fsyncs(
     ticker: Ticker,
     [appends, syncs]: [SampleSink; 2],
 ) -> io::Result<()> {
-    let log = Log::open(&host, value).await?;
+    let log = FsyncProbeLog::open(&host, value).await?;
     let mut first = true;
-    while ticker.wait() | std::mem::take(&mut first) {
-        let [append, sync] = log.write().await?;
+    while ticker.wait_for_tick() | std::mem::take(&mut first) {
+        let [append, sync] = log.time_append_and_fsync().await?;
         _ = (appends.send(append), syncs.send(sync));
     }
     Ok(())
@@ -223,17 +223,17 @@ async fn sample_round_trips(
     ticker: Ticker,
     sink: SampleSink,
 ) -> io::Result<()> {
-    let mut link = Link::connect(host, &peer).await?;
+    let mut link = EchoConnection::connect(host, &peer).await?;
     let mut first = true;
-    while ticker.wait() | std::mem::take(&mut first) {
-        _ = sink.send(link.round_trip().await?);
+    while ticker.wait_for_tick() | std::mem::take(&mut first) {
+        _ = sink.send(link.measure_round_trip().await?);
     }
     Ok(())
 }
 
 /// Samples how late timers fire. The timers run back to back, so that every pause of the process is
 /// observed.
-async fn sample_timers(host: Host, ticker: Ticker, sink: SampleSink) -> io::Result<()> {
+async fn sample_timer_lateness(host: Host, ticker: Ticker, sink: SampleSink) -> io::Result<()> {
     let clock = host.clock();
     let mut due = clock.now();
     let end = clock.now() + ticker.duration;
@@ -252,7 +252,7 @@ async fn sample_timers(host: Host, ticker: Ticker, sink: SampleSink) -> io::Resu
 /// Samples the time from spawning a task on a sleeping thread until the task runs.
 async fn sample_wakeups(host: Host, ticker: Ticker, sink: SampleSink) -> io::Result<()> {
     let other = host.thread("sleeps");
-    while ticker.wait() {
+    while ticker.wait_for_tick() {
         let task_sink = sink.clone();
         let spawned = Instant::now();
         other
@@ -263,15 +263,15 @@ async fn sample_wakeups(host: Host, ticker: Ticker, sink: SampleSink) -> io::Res
     Ok(())
 }
 
-impl Survey {
+impl HostMeasurements {
     /// Samples latencies for `time`, and adds them to the earlier samples.
     pub fn measure_latencies(
         &mut self,
-        config: &SurveyConfig<'_>,
+        config: &MeasurementConfig<'_>,
         time: Duration,
-        stop: Stop<'_>,
+        stop: ShouldStopFn<'_>,
     ) -> Result<(), Error> {
-        let mut tasks = TaskGroup::new();
+        let mut tasks = MeasurementTasks::new();
         let started = Instant::now();
         let stopped = Arc::clone(&tasks.stopped);
         let ticker =
@@ -282,22 +282,23 @@ impl Survey {
             receivers.push((kind, samples));
             sink
         };
-        let records = config.bytes.0 / 2 / config.value.0 / config.writers;
-        if records == 0 || config.bytes.0 < 1_000_000 {
+        let records = config.max_bytes.0 / 2 / config.record_size.0 / config.writer_count;
+        if records == 0 || config.max_bytes.0 < 1_000_000 {
             return Err(Error::usage(
                 "--bytes is too small: it must be at least 1MB, and at least twice --value",
             ));
         }
-        if let Some(scratch) = config.scratch {
-            self.in_memory = scratch.is_in_memory();
-            let interval =
-                Duration::from_nanos((1_000_000_000 / config.rate).max(nanos(time) / records));
+        if let Some(scratch) = config.scratch_dir {
+            self.is_in_memory_fs = scratch.is_in_memory();
+            let interval = Duration::from_nanos(
+                (1_000_000_000 / config.fsyncs_per_sec).max(nanos(time) / records),
+            );
             let label = scratch.parent.display().to_string();
-            for _ in 0..config.writers {
+            for _ in 0..config.writer_count {
                 tasks.start(&label, Some(&scratch.path), |host| {
                     sample_fsyncs(
                         host,
-                        config.value,
+                        config.record_size,
                         ticker(interval),
                         [SampleKind::Append, SampleKind::Fsync].map(&mut sink),
                     )
@@ -316,16 +317,16 @@ impl Survey {
         }
         // Use a different interval, so that these samples do not coincide with the others.
         tasks.start("threads", None, |host| {
-            sample_wakeups(host, ticker(SAMPLE_INTERVAL * 13 / 7), sink(SampleKind::Wake))
+            sample_wakeups(host, ticker(SAMPLE_INTERVAL * 13 / 7), sink(SampleKind::ThreadWakeup))
         })?;
         tasks.start("timers", None, |host| {
-            sample_timers(host, ticker(SAMPLE_INTERVAL), sink(SampleKind::Timer))
+            sample_timer_lateness(host, ticker(SAMPLE_INTERVAL), sink(SampleKind::TimerLateness))
         })?;
-        tasks.results(time, stop)?;
+        tasks.wait_for_results(time, stop)?;
         for (kind, samples) in receivers {
-            self.ns.entry(kind).or_default().extend(samples.try_iter());
+            self.samples_ns.entry(kind).or_default().extend(samples.try_iter());
         }
-        self.time += if stop() { started.elapsed().min(time) } else { time };
+        self.sampling_duration += if stop() { started.elapsed().min(time) } else { time };
         Ok(())
     }
 
@@ -333,15 +334,16 @@ impl Survey {
     /// interrupts is discarded.
     pub fn measure_bandwidths(
         &mut self,
-        config: &SurveyConfig<'_>,
+        config: &MeasurementConfig<'_>,
         time: Duration,
-        stop: Stop<'_>,
+        stop: ShouldStopFn<'_>,
     ) -> Result<(), Error> {
         let time_per_test = time / (2 + config.peers.len() as u32);
-        let bytes = config.bytes.0 / 2;
+        let bytes = config.max_bytes.0 / 2;
         let keep_going = || !stop();
-        if let Some(scratch) = config.scratch.filter(|_| keep_going()) {
-            let disk_rates = disk::bandwidths(&scratch.path, bytes, time_per_test, keep_going);
+        if let Some(scratch) = config.scratch_dir.filter(|_| keep_going()) {
+            let disk_rates =
+                disk::measure_disk_bandwidths(&scratch.path, bytes, time_per_test, keep_going);
             let disk_rates = disk_rates.map_err(|why| Error::io(&scratch.parent, &why))?;
             self.bandwidths.extend(
                 ["disk_write_bandwidth", "disk_read_bandwidth"]
@@ -351,12 +353,15 @@ impl Survey {
         }
         let mut links = Vec::new();
         for peer in config.peers.iter().take_while(|_| keep_going()) {
-            let mut tasks = TaskGroup::new();
+            let mut tasks = MeasurementTasks::new();
             let peer = peer.clone();
             tasks.start(&format!("peer {peer}"), None, |host| async move {
-                Link::connect(host, &peer).await?.bandwidth(bytes, time_per_test).await
+                EchoConnection::connect(host, &peer)
+                    .await?
+                    .measure_bandwidth(bytes, time_per_test)
+                    .await
             })?;
-            links.extend(tasks.results(time_per_test, stop)?);
+            links.extend(tasks.wait_for_results(time_per_test, stop)?);
         }
         self.bandwidths.extend(
             links
@@ -369,21 +374,28 @@ impl Survey {
     }
 
     /// Returns the sorted samples of each kind that has any.
-    pub fn samples(&self) -> BTreeMap<&SampleKind, Samples> {
-        self.ns.iter().filter_map(|(kind, ns)| Some((kind, Samples::new(ns)?))).collect()
+    pub fn sorted_samples(&self) -> BTreeMap<&SampleKind, LatencySamples> {
+        self.samples_ns
+            .iter()
+            .filter_map(|(kind, ns)| Some((kind, LatencySamples::new(ns)?)))
+            .collect()
     }
 
     /// Writes the measurements into `constants`.
     pub fn update_profile(
         &self,
-        config: &SurveyConfig<'_>,
-        constants: &mut Constants,
+        config: &MeasurementConfig<'_>,
+        constants: &mut ProfileConstants,
     ) -> Result<(), Error> {
         let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let measured_on =
             format!("Measured on {}, {}", name.trim(), today().map_err(Error::usage)?);
-        let origin = |kind: &Samples, what: &str| {
-            format!("{measured_on}: {} {what}, in {} s.", kind.count(), self.time.as_secs().max(1))
+        let origin = |kind: &LatencySamples, what: &str| {
+            format!(
+                "{measured_on}: {} {what}, in {} s.",
+                kind.count(),
+                self.sampling_duration.as_secs().max(1)
+            )
         };
         let cores = std::thread::available_parallelism().map_or(1, usize::from).min(256);
         constants.set(
@@ -394,22 +406,25 @@ impl Survey {
         for (name, speed) in &self.bandwidths {
             let origin = format!(
                 "{measured_on}: one burst of at most {}.",
-                show_size(Size(config.bytes.0 / 2))
+                show_size(Size(config.max_bytes.0 / 2))
             );
             constants.set(name, &show_rate(*speed), &origin);
         }
-        let all = self.samples();
+        let all = self.sorted_samples();
         let machine = constants.hardware.clone();
         // Subtract the transfer time, which the model adds separately.
-        let transfer_ns = |speed: Rate| config.value.0 * 1_000_000_000 / speed.0;
+        let transfer_ns = |speed: Rate| config.record_size.0 * 1_000_000_000 / speed.0;
         if let (Some(appends), Some(syncs), Some(scratch)) =
-            (all.get(&SampleKind::Append), all.get(&SampleKind::Fsync), config.scratch)
+            (all.get(&SampleKind::Append), all.get(&SampleKind::Fsync), config.scratch_dir)
         {
-            let what =
-                format!("appends of {} in {}", show_size(config.value), scratch.parent.display());
+            let what = format!(
+                "appends of {} in {}",
+                show_size(config.record_size),
+                scratch.parent.display()
+            );
             let ns = appends.quantile(P50).saturating_sub(transfer_ns(machine.cache_bandwidth));
-            let time = Duration::from_nanos(rounded(ns).min(1_000_000_000));
-            constants.set("cache_operation", &show(time), &origin(appends, &what));
+            let time = Duration::from_nanos(round_to_three_digits(ns).min(1_000_000_000));
+            constants.set("cache_operation", &show_duration(time), &origin(appends, &what));
             constants.set("disk_operation", "0ns", "Included in the measured disk_sync.");
             let flush = syncs.quantiles_minus(transfer_ns(machine.disk_write_bandwidth));
             let flush = show_quantiles(&flush.to_quantiles());
@@ -421,13 +436,17 @@ impl Survey {
             .iter()
             .filter_map(|peer| Some((peer, all.get(&SampleKind::RoundTrip(peer.clone()))?)));
         if let Some((peer, trips)) = links.max_by_key(|(_, trips)| trips.quantile(P50)) {
-            let one_way = trips.quantiles_minus(0).one_way().to_quantiles();
+            let one_way = trips.quantiles_minus(0).to_one_way().to_quantiles();
             let origin = origin(trips, &format!("round trips to {peer}"));
-            constants.set("link_latency", &show_quantiles(&one_way.map(rounded)), &origin);
+            constants.set(
+                "link_latency",
+                &show_quantiles(&one_way.map(round_to_three_digits)),
+                &origin,
+            );
         }
         for (kind, name, what) in [
-            (SampleKind::Timer, "timer_lateness", "timers"),
-            (SampleKind::Wake, "thread_wake", "thread wake-ups"),
+            (SampleKind::TimerLateness, "timer_lateness", "timers"),
+            (SampleKind::ThreadWakeup, "thread_wake", "thread wake-ups"),
         ] {
             let Some(samples) = all.get(&kind) else { continue };
             constants.set(

@@ -9,45 +9,49 @@
 use host::unit::Size;
 use kernel::profile::Hardware;
 
-use super::system::{Advice, CANDIDATE_TIMEOUTS_MS, Overrides, System, Timing, ceil_ms};
-use crate::machine::round_trip;
+use super::system::{
+    CANDIDATE_TIMEOUTS_MS, RaftTiming, TimingOverrides, TunableSystem, VendorAdvice, ceil_ms,
+};
+use crate::machine::round_trip_time;
 use crate::machine::shape::P50;
 
-const ELECTION_MAX_MS: u64 = 50_000;
+const ELECTION_TIMEOUT_MAX_MS: u64 = 50_000;
 /// The minimum number of heartbeat intervals per election timeout.
-const HEARTBEATS_MIN: u64 = 5;
+const HEARTBEATS_PER_TIMEOUT_MIN: u64 = 5;
 
 /// `--for etcd`.
-pub const ETCD: System = System {
+pub const ETCD: TunableSystem = TunableSystem {
     name: "etcd",
-    defaults: timing(100, 1_000),
-    value_max: Size(1_572_864),
-    candidates: || {
+    default_timing: etcd_timing(100, 1_000),
+    value_size_max: Size(1_572_864),
+    candidate_timings: || {
         CANDIDATE_TIMEOUTS_MS
             .iter()
-            .flat_map(|ms| [10, HEARTBEATS_MIN].map(|beats| timing(ms / beats, *ms)))
+            .flat_map(|ms| {
+                [10, HEARTBEATS_PER_TIMEOUT_MIN].map(|beats| etcd_timing(ms / beats, *ms))
+            })
             .collect()
     },
-    parse,
-    knobs: |t| {
+    parse_timing,
+    setting_columns: |t| {
         vec![
             ("heartbeat-interval", t.heartbeat.as_millis().to_string()),
-            ("election-timeout", t.election_ms().to_string()),
+            ("election-timeout", t.min_election_timeout_ms().to_string()),
         ]
     },
     format_settings: |t| {
         format!(
             "--heartbeat-interval={} --election-timeout={}",
             t.heartbeat.as_millis(),
-            t.election_ms()
+            t.min_election_timeout_ms()
         )
     },
-    store_timing: |timing| timing,
+    to_store_timing: |timing| timing,
     store_config: &[("wal_thread", "raft"), ("missed_ticks", "drop"), ("disk_patience", "1h")],
-    advice,
+    vendor_advice,
     no_leader_caveat: None,
     write_latency_caveat: None,
-    differences: &[
+    fidelity_notes: &[
         "The simulation ran Wavetank's store, configured to match the source of etcd 3.5.16: one \
          tick is one heartbeat interval, fsyncs block the loop that sends heartbeats, and \
          pre-vote is on (etcd 3.4 needs --pre-vote for that).",
@@ -56,29 +60,34 @@ pub const ETCD: System = System {
     ],
 };
 
-const fn timing(heartbeat: u64, election: u64) -> Timing {
+const fn etcd_timing(heartbeat: u64, election: u64) -> RaftTiming {
     let ticks = election / heartbeat;
-    Timing::from_ms(heartbeat, heartbeat, [ticks * heartbeat, (2 * ticks - 1) * heartbeat])
+    RaftTiming::from_ms(heartbeat, heartbeat, [ticks * heartbeat, (2 * ticks - 1) * heartbeat])
 }
 
-fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
-    let heartbeat = overrides.millis(&["heartbeat", "heartbeat-interval"], defaults.heartbeat)?;
-    let election = overrides.millis(&["election", "election-timeout"], defaults.election.min)?;
-    if !(HEARTBEATS_MIN * heartbeat..=ELECTION_MAX_MS).contains(&election) {
+fn parse_timing(
+    overrides: &mut TimingOverrides,
+    defaults: RaftTiming,
+) -> Result<RaftTiming, String> {
+    let heartbeat =
+        overrides.take_millis(&["heartbeat", "heartbeat-interval"], defaults.heartbeat)?;
+    let election =
+        overrides.take_millis(&["election", "election-timeout"], defaults.election_timeout.min)?;
+    if !(HEARTBEATS_PER_TIMEOUT_MIN * heartbeat..=ELECTION_TIMEOUT_MAX_MS).contains(&election) {
         return Err(format!(
-            "etcd requires an election timeout between {HEARTBEATS_MIN} times the heartbeat interval \
-             and {ELECTION_MAX_MS} ms"
+            "etcd requires an election timeout between {HEARTBEATS_PER_TIMEOUT_MIN} times the heartbeat interval \
+             and {ELECTION_TIMEOUT_MAX_MS} ms"
         ));
     }
-    Ok(timing(heartbeat, election))
+    Ok(etcd_timing(heartbeat, election))
 }
 
-fn advice(machine: &Hardware) -> Advice {
-    let trip = ceil_ms(round_trip(machine, P50));
+fn vendor_advice(machine: &Hardware) -> VendorAdvice {
+    let trip = ceil_ms(round_trip_time(machine, P50));
     let text = format!(
         "etcd's tuning guide recommends a heartbeat interval of about one round trip, and an \
          election timeout of at least ten: here, {trip} ms and {} ms.",
         10 * trip
     );
-    Advice { text, timing: Some(timing(trip, 10 * trip)) }
+    VendorAdvice { text, shortest_timing: Some(etcd_timing(trip, 10 * trip)) }
 }

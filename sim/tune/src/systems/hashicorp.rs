@@ -8,22 +8,27 @@
 
 use host::unit::Size;
 
-use super::system::{Advice, Overrides, System, Timing};
+use super::system::{RaftTiming, TimingOverrides, TunableSystem, VendorAdvice};
 
-const MULTIPLIERS: std::ops::RangeInclusive<u64> = 1..=10;
+const RAFT_MULTIPLIER_RANGE: std::ops::RangeInclusive<u64> = 1..=10;
 
 /// `--for consul`.
-pub const CONSUL: System = System {
+pub const CONSUL: TunableSystem = TunableSystem {
     name: "consul",
-    defaults: timing(5),
-    value_max: Size(512 << 10),
-    candidates: || MULTIPLIERS.map(timing).collect(),
-    parse,
-    knobs: |t| vec![("raft_multiplier", multiplier(t).to_string())],
-    format_settings: |t| format!("performance {{ raft_multiplier = {} }}", multiplier(t)),
-    store_timing: |t| Timing::for_fixed_timeout(t.election_ms() / 5, t.election_ms() / 2),
+    default_timing: timing_for_multiplier(5),
+    value_size_max: Size(512 << 10),
+    candidate_timings: || RAFT_MULTIPLIER_RANGE.map(timing_for_multiplier).collect(),
+    parse_timing,
+    setting_columns: |t| vec![("raft_multiplier", raft_multiplier_of(t).to_string())],
+    format_settings: |t| format!("performance {{ raft_multiplier = {} }}", raft_multiplier_of(t)),
+    to_store_timing: |t| {
+        RaftTiming::for_fixed_timeout(
+            t.min_election_timeout_ms() / 5,
+            t.min_election_timeout_ms() / 2,
+        )
+    },
     store_config: &[("heartbeat_answer", "at_once"), ("disk_patience", "1h")],
-    advice: |_| {
+    vendor_advice: |_| {
         advise_multiplier_one(
             "Consul's server performance guide recommends 1 in production. The default of 5 is \
              meant for the smallest machines.",
@@ -38,7 +43,7 @@ pub const CONSUL: System = System {
         "Write latency is not estimated. In hashicorp/raft, the leader fsyncs an entry before it \
          sends it, while the simulated store does both concurrently.",
     ),
-    differences: &[
+    fidelity_notes: &[
         "The simulation ran Wavetank's store, configured to match the source of hashicorp/raft \
          1.5.0: heartbeats do not wait for the disk, so a leader with a stalled disk stays \
          leader but serves no requests. A real leader steps down after 0.5 s times the \
@@ -48,11 +53,11 @@ pub const CONSUL: System = System {
 };
 
 /// `--for nomad`.
-pub const NOMAD: System = System {
+pub const NOMAD: TunableSystem = TunableSystem {
     name: "nomad",
-    defaults: timing(1),
-    format_settings: |t| format!("server {{ raft_multiplier = {} }}", multiplier(t)),
-    advice: |_| {
+    default_timing: timing_for_multiplier(1),
+    format_settings: |t| format!("server {{ raft_multiplier = {} }}", raft_multiplier_of(t)),
+    vendor_advice: |_| {
         advise_multiplier_one(
             "Nomad's manual recommends 1 for servers that are less than 10 ms apart, and more \
              for slow or unreliable networks.",
@@ -61,19 +66,24 @@ pub const NOMAD: System = System {
     ..CONSUL
 };
 
-const fn timing(multiplier: u64) -> Timing {
-    Timing::from_ms(1, 200 * multiplier, [1_000 * multiplier, 2_000 * multiplier])
+const fn timing_for_multiplier(multiplier: u64) -> RaftTiming {
+    RaftTiming::from_ms(1, 200 * multiplier, [1_000 * multiplier, 2_000 * multiplier])
 }
 
-fn multiplier(timing: Timing) -> u64 {
-    timing.election.min.as_secs()
+fn raft_multiplier_of(timing: RaftTiming) -> u64 {
+    timing.election_timeout.min.as_secs()
 }
 
-fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
-    Ok(overrides.number("raft_multiplier", MULTIPLIERS)?.map_or(defaults, timing))
+fn parse_timing(
+    overrides: &mut TimingOverrides,
+    defaults: RaftTiming,
+) -> Result<RaftTiming, String> {
+    Ok(overrides
+        .take_integer("raft_multiplier", RAFT_MULTIPLIER_RANGE)?
+        .map_or(defaults, timing_for_multiplier))
 }
 
 /// Returns advice that recommends a multiplier of 1.
-fn advise_multiplier_one(text: &str) -> Advice {
-    Advice { text: text.to_string(), timing: Some(timing(1)) }
+fn advise_multiplier_one(text: &str) -> VendorAdvice {
+    VendorAdvice { text: text.to_string(), shortest_timing: Some(timing_for_multiplier(1)) }
 }

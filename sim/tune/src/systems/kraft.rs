@@ -5,34 +5,36 @@
 
 use host::unit::Size;
 
-use super::system::{Advice, CANDIDATE_TIMEOUTS_MS, Overrides, System, Timing};
+use super::system::{
+    CANDIDATE_TIMEOUTS_MS, RaftTiming, TimingOverrides, TunableSystem, VendorAdvice,
+};
 
 /// How long the leader delays its response to a fetch when it has no new data.
 const FETCH_WAIT_MS: u64 = 500;
-const KEY: &str = "controller.quorum.fetch.timeout.ms";
+const FETCH_TIMEOUT_KEY: &str = "controller.quorum.fetch.timeout.ms";
 
 /// `--for kraft`.
-pub const KRAFT: System = System {
+pub const KRAFT: TunableSystem = TunableSystem {
     name: "kraft",
-    defaults: timing(2_000),
-    value_max: Size(8 << 20),
-    candidates: || {
+    default_timing: kraft_timing(2_000),
+    value_size_max: Size(8 << 20),
+    candidate_timings: || {
         CANDIDATE_TIMEOUTS_MS
             .into_iter()
             .filter(|ms| *ms >= 2 * FETCH_WAIT_MS)
-            .map(timing)
+            .map(kraft_timing)
             .collect()
     },
-    parse,
-    knobs: |t| vec![("fetch.timeout.ms", t.election_ms().to_string())],
-    format_settings: |t| format!("{KEY}={}", t.election_ms()),
-    store_timing: |t| Timing::for_fixed_timeout(FETCH_WAIT_MS, t.election_ms()),
+    parse_timing,
+    setting_columns: |t| vec![("fetch.timeout.ms", t.min_election_timeout_ms().to_string())],
+    format_settings: |t| format!("{FETCH_TIMEOUT_KEY}={}", t.min_election_timeout_ms()),
+    to_store_timing: |t| RaftTiming::for_fixed_timeout(FETCH_WAIT_MS, t.min_election_timeout_ms()),
     store_config: &[("wal_thread", "raft"), ("disk_patience", "1h")],
-    advice: |_| Advice {
+    vendor_advice: |_| VendorAdvice {
         text: "Kafka's source gives no rule for this timeout, and notes that its defaults are \
              deliberately low."
             .to_string(),
-        timing: None,
+        shortest_timing: None,
     },
     no_leader_caveat: Some(
         "Time without a leader is not estimated. In KRaft, all followers start an election when \
@@ -43,7 +45,7 @@ pub const KRAFT: System = System {
         "Write latency is not estimated. In KRaft, writes linger for 25 ms and are then fetched, \
          while the simulated store sends them immediately.",
     ),
-    differences: &[
+    fidelity_notes: &[
         "The simulation ran Wavetank's store, configured to match Kafka's source between 3.9 and \
          4.0: a heartbeat represents a fetch that waits 500 ms, and fsyncs block the thread that \
          responds. The store starts an election up to 20% before the fetch timeout, and uses \
@@ -52,16 +54,21 @@ pub const KRAFT: System = System {
     ],
 };
 
-const fn timing(fetch: u64) -> Timing {
-    Timing::from_ms(1, FETCH_WAIT_MS, [fetch, fetch])
+const fn kraft_timing(fetch: u64) -> RaftTiming {
+    RaftTiming::from_ms(1, FETCH_WAIT_MS, [fetch, fetch])
 }
 
-fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
-    match overrides.millis(&["fetch.timeout.ms", KEY], defaults.election.min)? {
+fn parse_timing(
+    overrides: &mut TimingOverrides,
+    defaults: RaftTiming,
+) -> Result<RaftTiming, String> {
+    match overrides
+        .take_millis(&["fetch.timeout.ms", FETCH_TIMEOUT_KEY], defaults.election_timeout.min)?
+    {
         ..650 => Err(format!(
             "a fetch timeout below 650 ms cannot be simulated, because an idle fetch takes \
              {FETCH_WAIT_MS} ms"
         )),
-        fetch => Ok(timing(fetch)),
+        fetch => Ok(kraft_timing(fetch)),
     }
 }

@@ -4,53 +4,65 @@
 //! Every candidate's election timeout is a range from T to 2T. Other ranges are run only if `--now`
 //! gives one.
 
-use host::unit::{Size, show, show_span};
+use host::unit::{Size, show_duration, show_duration_range};
 use kernel::profile::Hardware;
 
-use super::system::{Advice, CANDIDATE_TIMEOUTS_MS, Overrides, System, Timing, ceil_ms, millis};
-use crate::machine::load::VALUE_MAX;
+use super::system::{
+    CANDIDATE_TIMEOUTS_MS, RaftTiming, TimingOverrides, TunableSystem, VendorAdvice, ceil_ms,
+    parse_timeout_ms,
+};
+use crate::machine::load::VALUE_BYTES_MAX;
 use crate::machine::shape::P50;
-use crate::machine::{fsync_latency, round_trip};
+use crate::machine::{fsync_latency, round_trip_time};
 
 /// `--for store`.
-pub const STORE: System = System {
+pub const STORE: TunableSystem = TunableSystem {
     name: "store",
-    defaults: timing(75, 150),
-    value_max: Size(VALUE_MAX),
-    candidates: || {
+    default_timing: timing_from_ms(75, 150),
+    value_size_max: Size(VALUE_BYTES_MAX),
+    candidate_timings: || {
         CANDIDATE_TIMEOUTS_MS
             .iter()
-            .flat_map(|ms| [10, 5].map(|beats| timing(ms / beats, *ms)))
+            .flat_map(|ms| [10, 5].map(|beats| timing_from_ms(ms / beats, *ms)))
             .collect()
     },
-    parse,
-    knobs: |t| vec![("heartbeat", show(t.heartbeat)), ("election_timeout", show_span(t.election))],
+    parse_timing,
+    setting_columns: |t| {
+        vec![
+            ("heartbeat", show_duration(t.heartbeat)),
+            ("election_timeout", show_duration_range(t.election_timeout)),
+        ]
+    },
     format_settings: |t| {
         format!(
             "heartbeat = \"{}\"\nelection_timeout = \"{}\"",
-            show(t.heartbeat),
-            show_span(t.election)
+            show_duration(t.heartbeat),
+            show_duration_range(t.election_timeout)
         )
     },
-    store_timing: |timing| timing,
+    to_store_timing: |timing| timing,
     store_config: &[],
-    advice,
+    vendor_advice,
     no_leader_caveat: None,
     write_latency_caveat: None,
-    differences: &[],
+    fidelity_notes: &[],
 };
 
-const fn timing(heartbeat: u64, election: u64) -> Timing {
-    Timing::from_ms(1, heartbeat, [election, 2 * election])
+const fn timing_from_ms(heartbeat: u64, election: u64) -> RaftTiming {
+    RaftTiming::from_ms(1, heartbeat, [election, 2 * election])
 }
 
-fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
-    let heartbeat = overrides.millis(&["heartbeat"], defaults.heartbeat)?;
-    let typed = overrides.take(&["election", "election_timeout"]);
-    let text = typed.map_or_else(|| show_span(defaults.election), |(_, value)| value);
+fn parse_timing(
+    overrides: &mut TimingOverrides,
+    defaults: RaftTiming,
+) -> Result<RaftTiming, String> {
+    let heartbeat = overrides.take_millis(&["heartbeat"], defaults.heartbeat)?;
+    let typed = overrides.take_setting(&["election", "election_timeout"]);
+    let text =
+        typed.map_or_else(|| show_duration_range(defaults.election_timeout), |(_, value)| value);
     let [min, max] = match text.split_once("..") {
-        Some((min, max)) => [millis(min)?, millis(max)?],
-        None => [millis(&text)?, 2 * millis(&text)?],
+        Some((min, max)) => [parse_timeout_ms(min)?, parse_timeout_ms(max)?],
+        None => [parse_timeout_ms(&text)?, 2 * parse_timeout_ms(&text)?],
     };
     if heartbeat >= min || min > max {
         return Err(
@@ -59,15 +71,15 @@ fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> 
                 .to_string(),
         );
     }
-    Ok(Timing::from_ms(1, heartbeat, [min, max]))
+    Ok(RaftTiming::from_ms(1, heartbeat, [min, max]))
 }
 
-fn advice(machine: &Hardware) -> Advice {
-    let broadcast = ceil_ms(round_trip(machine, P50) + fsync_latency(machine, P50));
+fn vendor_advice(machine: &Hardware) -> VendorAdvice {
+    let broadcast = ceil_ms(round_trip_time(machine, P50) + fsync_latency(machine, P50));
     let text = format!(
         "The Raft paper (section 5.6) recommends an election timeout an order of magnitude above \
          the broadcast time, including its fsync: here, at least {} ms.",
         10 * broadcast
     );
-    Advice { text, timing: Some(timing(2 * broadcast, 10 * broadcast)) }
+    VendorAdvice { text, shortest_timing: Some(timing_from_ms(2 * broadcast, 10 * broadcast)) }
 }

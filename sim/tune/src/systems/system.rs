@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use host::unit::{Size, Span, parse_duration, show};
+use host::unit::{DurationRange, Size, parse_duration, show_duration};
 use kernel::profile::Hardware;
 
 use kernel::changes::parse_setting;
@@ -19,23 +19,24 @@ pub const TIMEOUT_MAX_MS: u64 = 120_000;
 
 /// The timing settings of a Raft implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timing {
+pub struct RaftTiming {
     /// The interval of the logical clock.
     pub tick: Duration,
     /// The interval between heartbeats.
     pub heartbeat: Duration,
     /// The range of the election timeout.
-    pub election: Span,
+    pub election_timeout: DurationRange,
 }
 
-impl Timing {
+impl RaftTiming {
     /// Creates a timing from values in milliseconds.
-    pub const fn from_ms(tick: u64, heartbeat: u64, [min, max]: [u64; 2]) -> Timing {
-        let election = Span { min: Duration::from_millis(min), max: Duration::from_millis(max) };
-        Timing {
+    pub const fn from_ms(tick: u64, heartbeat: u64, [min, max]: [u64; 2]) -> RaftTiming {
+        let election_timeout =
+            DurationRange { min: Duration::from_millis(min), max: Duration::from_millis(max) };
+        RaftTiming {
             tick: Duration::from_millis(tick),
             heartbeat: Duration::from_millis(heartbeat),
-            election,
+            election_timeout,
         }
     }
 
@@ -43,70 +44,74 @@ impl Timing {
     /// without contact. The store's followers must randomise their timeouts, or they would all
     /// start elections together. The range is 80% to 100% of `timeout_ms`, which errs on the safe
     /// side.
-    pub fn for_fixed_timeout(heartbeat: u64, timeout_ms: u64) -> Timing {
-        Timing::from_ms((timeout_ms / 200).max(1), heartbeat, [timeout_ms * 4 / 5, timeout_ms])
+    pub fn for_fixed_timeout(heartbeat: u64, timeout_ms: u64) -> RaftTiming {
+        RaftTiming::from_ms((timeout_ms / 200).max(1), heartbeat, [timeout_ms * 4 / 5, timeout_ms])
     }
 
-    pub fn election_ms(self) -> u64 {
-        self.election.min.as_millis() as u64
+    pub fn min_election_timeout_ms(self) -> u64 {
+        self.election_timeout.min.as_millis() as u64
     }
 }
 
 /// The recommendation of a system's developers for the given hardware.
-pub struct Advice {
+pub struct VendorAdvice {
     /// Their rule, and its source.
     pub text: String,
     /// The shortest timing that the rule allows, if the rule gives a number.
-    pub timing: Option<Timing>,
+    pub shortest_timing: Option<RaftTiming>,
 }
 
 /// A system that `tune` can recommend settings for, such as etcd.
 #[derive(Debug)]
-pub struct System {
+pub struct TunableSystem {
     /// The name that `--for` accepts.
     pub(crate) name: &'static str,
     /// The system's default timing.
-    pub(crate) defaults: Timing,
+    pub(crate) default_timing: RaftTiming,
     /// The largest value that the system accepts by default.
-    pub(crate) value_max: Size,
+    pub(crate) value_size_max: Size,
     /// Returns the settings to try, in ascending order of election timeout.
-    pub(crate) candidates: fn() -> Vec<Timing>,
+    pub(crate) candidate_timings: fn() -> Vec<RaftTiming>,
     /// Parses `--now`. Its second argument has the defaults for settings that are not given.
-    pub(super) parse: fn(&mut Overrides, Timing) -> Result<Timing, String>,
+    pub(super) parse_timing: fn(&mut TimingOverrides, RaftTiming) -> Result<RaftTiming, String>,
     /// Returns the settings' names and values, for table columns.
-    pub(crate) knobs: fn(Timing) -> Vec<(&'static str, String)>,
+    pub(crate) setting_columns: fn(RaftTiming) -> Vec<(&'static str, String)>,
     /// Formats the settings in the syntax of the system's configuration.
-    pub(crate) format_settings: fn(Timing) -> String,
+    pub(crate) format_settings: fn(RaftTiming) -> String,
     /// Converts the system's timing to the store's equivalent.
-    pub(crate) store_timing: fn(Timing) -> Timing,
+    pub(crate) to_store_timing: fn(RaftTiming) -> RaftTiming,
     /// The other store settings that make it resemble the system.
     pub(crate) store_config: &'static [(&'static str, &'static str)],
     /// Returns the recommendation of the system's developers.
-    pub(crate) advice: fn(&Hardware) -> Advice,
+    pub(crate) vendor_advice: fn(&Hardware) -> VendorAdvice,
     /// If the store's time without a leader does not apply to the system, the explanation to print
     /// instead.
     pub(crate) no_leader_caveat: Option<&'static str>,
     /// If the store's write latency does not apply to the system, the explanation to print instead.
     pub(crate) write_latency_caveat: Option<&'static str>,
     /// Notes on the source that the configuration is based on, and on the remaining differences.
-    pub(crate) differences: &'static [&'static str],
+    pub(crate) fidelity_notes: &'static [&'static str],
 }
 
-impl System {
+impl TunableSystem {
     /// Formats `store_config` as lines of `[cluster.config]`.
-    pub(crate) fn config_lines(&self) -> String {
+    pub(crate) fn format_store_config(&self) -> String {
         self.store_config.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")).collect()
     }
 
     /// Parses the current settings from `--now`.
-    pub(crate) fn current_timing(&self, now: &[(String, String)]) -> Result<Timing, Error> {
+    pub(crate) fn parse_current_timing(
+        &self,
+        now: &[(String, String)],
+    ) -> Result<RaftTiming, Error> {
         let usage_error = |why| Error::usage(format!("--now: {why}"));
         // Also accept space-separated flags, which is how etcd's settings are printed.
         let now: Vec<String> = now.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let remaining = now.iter().flat_map(|one| one.split(" --")).map(parse_setting);
         let remaining = remaining.collect::<Result<_, _>>().map_err(usage_error)?;
-        let mut overrides = Overrides { remaining, known_names: Vec::new() };
-        let timing = (self.parse)(&mut overrides, self.defaults).map_err(usage_error)?;
+        let mut overrides = TimingOverrides { remaining, known_names: Vec::new() };
+        let timing =
+            (self.parse_timing)(&mut overrides, self.default_timing).map_err(usage_error)?;
         match overrides.remaining.first() {
             None => Ok(timing),
             Some((key, _)) if overrides.known_names.contains(&key.as_str()) => {
@@ -123,14 +128,14 @@ impl System {
 
 /// The settings from `--now`, which a system's parser takes one by one.
 #[derive(Debug)]
-pub struct Overrides {
+pub struct TimingOverrides {
     remaining: Vec<(String, String)>,
     known_names: Vec<&'static str>,
 }
 
-impl Overrides {
+impl TimingOverrides {
     /// Removes the setting that has one of `names`, and returns its key and value.
-    pub fn take(&mut self, names: &[&'static str]) -> Option<(String, String)> {
+    pub fn take_setting(&mut self, names: &[&'static str]) -> Option<(String, String)> {
         self.known_names.extend(names);
         let index = self
             .remaining
@@ -141,12 +146,12 @@ impl Overrides {
     }
 
     /// Takes an integer setting, which must be in the range `allowed`.
-    pub fn number(
+    pub fn take_integer(
         &mut self,
         name: &'static str,
         allowed: RangeInclusive<u64>,
     ) -> Result<Option<u64>, String> {
-        let Some((key, value)) = self.take(&[name]) else { return Ok(None) };
+        let Some((key, value)) = self.take_setting(&[name]) else { return Ok(None) };
         let number = value.parse().ok().filter(|number| allowed.contains(number));
         number.map(Some).ok_or_else(|| {
             format!("{key}: expected an integer from {} to {}", allowed.start(), allowed.end())
@@ -155,13 +160,19 @@ impl Overrides {
 
     /// Takes a duration setting, and returns it in milliseconds. A bare number means milliseconds,
     /// as in etcd and Kafka.
-    pub fn millis(&mut self, names: &[&'static str], default: Duration) -> Result<u64, String> {
-        let Some((key, value)) = self.take(names) else { return Ok(default.as_millis() as u64) };
-        millis(&value).map_err(|why| format!("{key}: {why}"))
+    pub fn take_millis(
+        &mut self,
+        names: &[&'static str],
+        default: Duration,
+    ) -> Result<u64, String> {
+        let Some((key, value)) = self.take_setting(names) else {
+            return Ok(default.as_millis() as u64);
+        };
+        parse_timeout_ms(&value).map_err(|why| format!("{key}: {why}"))
     }
 }
 
-pub fn millis(text: &str) -> Result<u64, String> {
+pub fn parse_timeout_ms(text: &str) -> Result<u64, String> {
     let time = text.parse().map(Duration::from_millis).or_else(|_| parse_duration(text))?;
     let ms = time.as_millis() as u64;
     if Duration::from_millis(ms) == time && (1..=TIMEOUT_MAX_MS).contains(&ms) {
@@ -169,7 +180,7 @@ pub fn millis(text: &str) -> Result<u64, String> {
     }
     Err(format!(
         "expected a whole number of milliseconds from 1ms to {}",
-        show(Duration::from_millis(TIMEOUT_MAX_MS))
+        show_duration(Duration::from_millis(TIMEOUT_MAX_MS))
     ))
 }
 

@@ -6,43 +6,45 @@
 //! Not supported: `raft-min-election-timeout-ticks` and the corresponding maximum, which keep
 //! distant members from becoming leader.
 
-use host::unit::{Size, show};
+use host::unit::{Size, show_duration};
 
-use super::system::{Advice, CANDIDATE_TIMEOUTS_MS, Overrides, System, TIMEOUT_MAX_MS, Timing};
+use super::system::{
+    CANDIDATE_TIMEOUTS_MS, RaftTiming, TIMEOUT_MAX_MS, TimingOverrides, TunableSystem, VendorAdvice,
+};
 
-const TICK: &str = "raft-base-tick-interval";
-const HEARTBEAT: &str = "raft-heartbeat-ticks";
-const ELECTION: &str = "raft-election-timeout-ticks";
+const TICK_INTERVAL_KEY: &str = "raft-base-tick-interval";
+const HEARTBEAT_TICKS_KEY: &str = "raft-heartbeat-ticks";
+const ELECTION_TICKS_KEY: &str = "raft-election-timeout-ticks";
 
 /// `--for tikv`.
-pub const TIKV: System = System {
+pub const TIKV: TunableSystem = TunableSystem {
     name: "tikv",
-    defaults: timing(1_000, 2, 10),
-    value_max: Size(8 << 20),
-    candidates: || {
+    default_timing: tikv_timing(1_000, 2, 10),
+    value_size_max: Size(8 << 20),
+    candidate_timings: || {
         CANDIDATE_TIMEOUTS_MS
             .iter()
             .filter(|ms| **ms >= 1_000)
-            .map(|ms| timing(ms / 10, 2, 10))
+            .map(|ms| tikv_timing(ms / 10, 2, 10))
             .collect()
     },
-    parse,
-    knobs: |t| vec![(TICK, show(t.tick))],
+    parse_timing,
+    setting_columns: |t| vec![(TICK_INTERVAL_KEY, show_duration(t.tick))],
     format_settings,
-    store_timing: |timing| timing,
+    to_store_timing: |timing| timing,
     store_config: &[("missed_ticks", "drop"), ("disk_patience", "1h")],
-    advice: |_| Advice {
+    vendor_advice: |_| VendorAdvice {
         text: "TiDB's manual gives no rule for this timeout. It gives members in distant data \
              centres more ticks, so that they do not become leader."
             .to_string(),
-        timing: None,
+        shortest_timing: None,
     },
     no_leader_caveat: None,
     write_latency_caveat: Some(
         "Write latency is not estimated. In TiKV, writes go through RocksDB and transactions, \
          which the simulated store does not have.",
     ),
-    differences: &[
+    fidelity_notes: &[
         "The simulation ran one group of Wavetank's store on TiKV's own Raft library, configured \
          to match the source of TiKV 8: a separate thread writes the log, so a leader with a \
          stalled disk stays leader but serves no requests. TiKV had no such thread before 8.0.",
@@ -53,15 +55,15 @@ pub const TIKV: System = System {
     ],
 };
 
-const fn timing(tick: u64, heartbeat: u64, election: u64) -> Timing {
-    Timing::from_ms(tick, heartbeat * tick, [election * tick, (2 * election - 1) * tick])
+const fn tikv_timing(tick: u64, heartbeat: u64, election: u64) -> RaftTiming {
+    RaftTiming::from_ms(tick, heartbeat * tick, [election * tick, (2 * election - 1) * tick])
 }
 
-fn format_settings(timing: Timing) -> String {
+fn format_settings(timing: RaftTiming) -> String {
     let [tick, heartbeat, election] =
-        [timing.tick, timing.heartbeat, timing.election.min].map(|t| t.as_millis());
+        [timing.tick, timing.heartbeat, timing.election_timeout.min].map(|t| t.as_millis());
     format!(
-        "[raftstore]\n{TICK} = \"{tick}ms\"\n{HEARTBEAT} = {}\n{ELECTION} = \
+        "[raftstore]\n{TICK_INTERVAL_KEY} = \"{tick}ms\"\n{HEARTBEAT_TICKS_KEY} = {}\n{ELECTION_TICKS_KEY} = \
          {}\nraft-store-max-leader-lease = \"{}ms\"",
         heartbeat / tick,
         election / tick,
@@ -69,10 +71,13 @@ fn format_settings(timing: Timing) -> String {
     )
 }
 
-fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> {
-    let tick = overrides.millis(&[TICK], defaults.tick)?;
-    let heartbeat = overrides.number(HEARTBEAT, 1..=1_000)?.unwrap_or(2);
-    let election = overrides.number(ELECTION, 2..=1_000)?.unwrap_or(10);
+fn parse_timing(
+    overrides: &mut TimingOverrides,
+    defaults: RaftTiming,
+) -> Result<RaftTiming, String> {
+    let tick = overrides.take_millis(&[TICK_INTERVAL_KEY], defaults.tick)?;
+    let heartbeat = overrides.take_integer(HEARTBEAT_TICKS_KEY, 1..=1_000)?.unwrap_or(2);
+    let election = overrides.take_integer(ELECTION_TICKS_KEY, 2..=1_000)?.unwrap_or(10);
     if heartbeat >= election {
         return Err("TiKV requires fewer heartbeat ticks than election timeout ticks".to_string());
     }
@@ -81,5 +86,5 @@ fn parse(overrides: &mut Overrides, defaults: Timing) -> Result<Timing, String> 
             "a tick above 10s or an election timeout above 2min cannot be simulated".to_string()
         );
     }
-    Ok(timing(tick, heartbeat, election))
+    Ok(tikv_timing(tick, heartbeat, election))
 }

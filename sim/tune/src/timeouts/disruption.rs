@@ -12,50 +12,50 @@
 use std::fmt;
 use std::time::Duration;
 
-use host::unit::show;
+use host::unit::show_duration;
 use kernel::profile::Hardware;
 
-use crate::machine::load::parse_time_within;
+use crate::machine::load::parse_duration_in_range;
 use crate::machine::shape::P100;
-use crate::machine::{fsync_latency, round_trip};
+use crate::machine::{fsync_latency, round_trip_time};
 
 /// The length of a month in all estimates.
 pub const DAYS_PER_MONTH: f64 = 30.0;
 /// How many times each period occurs in a month.
-const PERIODS: [(&str, f64); 5] = [
+const PERIODS_PER_MONTH: [(&str, f64); 5] = [
     ("hour", 24.0 * DAYS_PER_MONTH),
     ("day", DAYS_PER_MONTH),
     ("week", DAYS_PER_MONTH / 7.0),
     ("month", 1.0),
     ("year", 1.0 / 12.0),
 ];
-const LASTS_MAX_MS: u64 = 60_000;
+const DISRUPTION_MAX_MS: u64 = 60_000;
 /// The fault keys that the search sets itself, and that the user may not set.
-const RESERVED_KEYS: [&str; 5] = ["kind", "when", "lasts", "chance", "times"];
+const RESERVED_FAULT_KEYS: [&str; 5] = ["kind", "when", "lasts", "chance", "times"];
 
 /// A temporary fault that must not cause an election, and how often it occurs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Disruption {
     /// The name of the fault.
-    pub(crate) kind: String,
+    pub(crate) fault_name: String,
     /// The duration of the fault.
-    pub(crate) lasts: Duration,
+    pub(crate) duration: Duration,
     /// The fault's parameters, including `on`.
-    pub(crate) keys: Vec<(String, String)>,
+    pub(crate) fault_params: Vec<(String, String)>,
     /// The number of occurrences per month.
     pub(crate) per_month: f64,
     /// The reason for including this disruption, which the output shows.
-    pub(crate) why: &'static str,
+    pub(crate) reason: &'static str,
 }
 
 impl Disruption {
-    fn daily(kind: &str, lasts: Duration, why: &'static str) -> Disruption {
+    fn daily(kind: &str, duration: Duration, reason: &'static str) -> Disruption {
         Disruption {
-            kind: kind.to_string(),
-            lasts,
-            keys: Vec::new(),
+            fault_name: kind.to_string(),
+            duration,
+            fault_params: Vec::new(),
             per_month: DAYS_PER_MONTH,
-            why,
+            reason,
         }
     }
 
@@ -71,19 +71,22 @@ impl Disruption {
         if !is_name(kind) {
             return Err(format!("`{kind}` is not a fault name; run `list` to see the faults"));
         }
-        let mut disruption =
-            Disruption::daily(kind, parse_time_within(lasts, 1, LASTS_MAX_MS)?, "--survive");
+        let mut disruption = Disruption::daily(
+            kind,
+            parse_duration_in_range(lasts, 1, DISRUPTION_MAX_MS)?,
+            "--survive",
+        );
         for word in words {
             match word.split_once('=') {
-                Some((key, value)) if is_name(key) && !RESERVED_KEYS.contains(&key) => {
-                    disruption.keys.push((key.to_string(), value.to_string()));
+                Some((key, value)) if is_name(key) && !RESERVED_FAULT_KEYS.contains(&key) => {
+                    disruption.fault_params.push((key.to_string(), value.to_string()));
                 }
                 _ => {
                     let error = format!(
                         "`{word}` is neither a parameter of the fault (KEY=VALUE) nor a \
                          frequency such as 2/day or 4/month"
                     );
-                    disruption.per_month = parse_frequency(word).ok_or(error)?;
+                    disruption.per_month = parse_monthly_frequency(word).ok_or(error)?;
                 }
             }
         }
@@ -91,8 +94,10 @@ impl Disruption {
     }
 
     /// Whether surviving `self` implies surviving `other`.
-    pub(crate) fn covers(&self, other: &Disruption) -> bool {
-        self.kind == other.kind && self.keys == other.keys && self.lasts >= other.lasts
+    pub(crate) fn is_at_least_as_severe(&self, other: &Disruption) -> bool {
+        self.fault_name == other.fault_name
+            && self.fault_params == other.fault_params
+            && self.duration >= other.duration
     }
 
     /// Returns the default disruptions for the given hardware.
@@ -102,7 +107,7 @@ impl Disruption {
             ("disk_stall", 2 * fsync_latency(machine, P100), "twice the slowest fsync"),
             (
                 "link_holds",
-                machine.link_retransmit + round_trip(machine, P100),
+                machine.link_retransmit + round_trip_time(machine, P100),
                 "one TCP retransmission",
             ),
             ("pause", 2 * max_timer_delay, "twice the largest timer delay"),
@@ -110,24 +115,24 @@ impl Disruption {
         let rounded = all.map(|(kind, lasts, why)| {
             Disruption::daily(
                 kind,
-                Duration::from_millis((lasts.as_millis() as u64).min(LASTS_MAX_MS)),
+                Duration::from_millis((lasts.as_millis() as u64).min(DISRUPTION_MAX_MS)),
                 why,
             )
         });
-        rounded.into_iter().filter(|disruption| !disruption.lasts.is_zero()).collect()
+        rounded.into_iter().filter(|disruption| !disruption.duration.is_zero()).collect()
     }
 }
 
-fn parse_frequency(word: &str) -> Option<f64> {
+fn parse_monthly_frequency(word: &str) -> Option<f64> {
     let (count, period) = word.split_once('/')?;
     let count = count.parse::<f64>().ok().filter(|count| *count > 0.0 && *count <= 1e6)?;
-    Some(count * PERIODS.iter().find(|(name, _)| *name == period)?.1)
+    Some(count * PERIODS_PER_MONTH.iter().find(|(name, _)| *name == period)?.1)
 }
 
 impl fmt::Display for Disruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.kind, show(self.lasts))?;
-        self.keys.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
+        write!(f, "{} {}", self.fault_name, show_duration(self.duration))?;
+        self.fault_params.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
     }
 }
 

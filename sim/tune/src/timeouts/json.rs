@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use host::unit::{show, show_span};
-use kernel::study::statistics::Summary;
+use host::unit::{show_duration, show_duration_range};
+use kernel::study::statistics::SummaryStatistics;
 use serde::Serialize;
 
 use super::disruption::Disruption;
 use super::outcome::TuneResult;
-use super::trial::Evaluation;
+use super::trial::TimingEvaluation;
 
 #[derive(Serialize)]
 struct TuneJson<'a> {
@@ -67,58 +67,65 @@ struct SensitivityJson<'a> {
 
 impl TuneResult {
     /// Formats the result as one line of JSON.
-    pub fn json(&self) -> String {
-        let round = &self.round;
-        let system = self.case.system;
+    pub fn to_json(&self) -> String {
+        let round = &self.last_round;
+        let system = self.target.system;
         let to_json = |evaluation| self.evaluation_json(evaluation);
         let trouble = |t: &Disruption| DisruptionJson {
             trouble: t.to_string(),
             per_month: t.per_month,
-            why: t.why,
+            why: t.reason,
         };
-        let moves = round.sensitivity.iter().map(|(change, evaluation)| SensitivityJson {
+        let moves = round.sensitivity_checks.iter().map(|(change, evaluation)| SensitivityJson {
             change,
             recommended: evaluation.as_ref().map(to_json),
         });
         let differs = system
-            .differences
+            .fidelity_notes
             .iter()
             .chain(&system.no_leader_caveat)
             .chain(&system.write_latency_caveat);
-        kernel::json::line(&TuneJson {
+        kernel::json::to_json_line(&TuneJson {
             system: system.name,
             seeds: format!("{:?}", round.seeds),
             provisional: self.is_provisional(),
-            rate: self.case.clients().rate,
+            rate: self.target.client_pacing().total_writes_per_sec,
             recommended: round.best().map(to_json),
-            today: to_json(round.evaluation(round.current)),
-            advised: round.advice.timing.map(|timing| to_json(round.evaluation(timing))),
-            advice: &round.advice.text,
-            unseen_per_month: self.undetected_per_month(),
-            troubles: self.case.disruptions().iter().map(trouble).collect(),
+            today: to_json(round.evaluation_of(round.current_timing)),
+            advised: round
+                .vendor_advice
+                .shortest_timing
+                .map(|timing| to_json(round.evaluation_of(timing))),
+            advice: &round.vendor_advice.text,
+            unseen_per_month: self.undetected_elections_bound(),
+            troubles: self.target.all_disruptions().iter().map(trouble).collect(),
             cells: round.evaluations.iter().map(to_json).collect(),
             moves: moves.collect(),
             differs: differs.copied().collect(),
         })
     }
 
-    fn evaluation_json<'a>(&self, evaluation: &'a Evaluation) -> EvaluationJson<'a> {
-        let summary =
-            |s: &Summary| SummaryJson { mean: s.mean, ci: s.ci, max: s.max, seeds: s.seeds };
-        let tests = self.case.tests().into_iter().zip(&evaluation.results);
+    fn evaluation_json<'a>(&self, evaluation: &'a TimingEvaluation) -> EvaluationJson<'a> {
+        let summary = |s: &SummaryStatistics| SummaryJson {
+            mean: s.mean,
+            ci: s.ci,
+            max: s.max,
+            seeds: s.seeds,
+        };
+        let tests = self.target.test_conditions().into_iter().zip(&evaluation.condition_results);
         let lost = tests.filter(|(_, result)| !result.unstable_seeds.is_empty());
         EvaluationJson {
-            settings: (self.case.system.format_settings)(evaluation.timing),
-            heartbeat: show(evaluation.timing.heartbeat),
-            election_timeout: show_span(evaluation.timing.election),
+            settings: (self.target.system.format_settings)(evaluation.timing),
+            heartbeat: show_duration(evaluation.timing.heartbeat),
+            election_timeout: show_duration_range(evaluation.timing.election_timeout),
             holds: evaluation.is_stable(),
-            keeps_up: evaluation.keeps_up,
-            no_leader_ms: evaluation.no_leader.as_ref().map(summary),
-            needless_per_month: summary(&evaluation.needless),
-            needless_calm_per_month: evaluation.needless_without_faults,
-            write_p99_ms: evaluation.write_p99.as_ref().map(summary),
+            keeps_up: evaluation.sustains_write_rate,
+            no_leader_ms: evaluation.no_leader_ms.as_ref().map(summary),
+            needless_per_month: summary(&evaluation.disruption_elections),
+            needless_calm_per_month: evaluation.fault_free_elections,
+            write_p99_ms: evaluation.write_p99_ms.as_ref().map(summary),
             lost: lost
-                .map(|(test, result)| (test.name(), result.unstable_seeds.as_slice()))
+                .map(|(test, result)| (test.scenario_name(), result.unstable_seeds.as_slice()))
                 .collect(),
             again: self.counterexample(evaluation).map(|(_, again)| again),
         }

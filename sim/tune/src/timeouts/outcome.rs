@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use host::text::quoted;
+use host::text::shell_quote;
 use kernel::outcome::exit;
 
-use super::case::{CELL_KEYS, Case, Test};
-use super::search::RoundResult;
-use super::trial::Evaluation;
+use super::case::{STUDY_CELL_KEYS, TestCondition, TuningTarget};
+use super::search::SearchRoundResult;
+use super::trial::TimingEvaluation;
 use crate::machine::MachineSpec;
-use crate::systems::Timing;
+use crate::systems::RaftTiming;
 
 /// The number of seeds needed to observe, with 95% confidence, an event that occurs in 1 seed
 /// in 20. With fewer, the result is provisional.
@@ -20,53 +20,70 @@ pub struct TuneResult {
     pub(super) machine: MachineSpec,
     /// Whether the current settings are the system's defaults because none were given.
     pub(super) current_is_default: bool,
-    pub(super) case: Case,
-    pub(super) round: RoundResult,
+    pub(super) target: TuningTarget,
+    pub(super) last_round: SearchRoundResult,
     /// The directory of the scenarios.
-    pub(super) dir: PathBuf,
+    pub(super) scenario_dir: PathBuf,
     /// The name of this program, for commands that rerun a seed.
-    pub(super) program: &'static str,
+    pub(super) program_name: &'static str,
 }
 
 impl TuneResult {
     /// Returns 0 if any setting is stable.
     pub fn exit_code(&self) -> i32 {
-        if self.round.best().is_some() { exit::OK } else { exit::NOT_SHOWN }
+        if self.last_round.best().is_some() { exit::OK } else { exit::NOT_SHOWN }
     }
 
     pub(super) fn is_provisional(&self) -> bool {
-        self.round.seeds.end - self.round.seeds.start < MIN_RELIABLE_SEEDS
+        self.last_round.seeds.end - self.last_round.seeds.start < MIN_RELIABLE_SEEDS
     }
 
     /// Finds the test in which these settings had an election in the most seeds. Returns a phrase
     /// that names the test, and the command that reruns the first such seed. Returns `None` if the
     /// settings are stable.
-    pub(super) fn counterexample(&self, evaluation: &Evaluation) -> Option<(String, String)> {
-        let tests = self.case.tests();
+    pub(super) fn counterexample(&self, evaluation: &TimingEvaluation) -> Option<(String, String)> {
+        let tests = self.target.test_conditions();
         let (test, result) = tests
             .iter()
-            .zip(&evaluation.results)
+            .zip(&evaluation.condition_results)
             .max_by_key(|(_, result)| result.unstable_seeds.len())?;
         let cause = match test {
-            Test::Disruption(_, disruption) => format!("under {disruption}"),
+            TestCondition::Disruption(_, disruption) => format!("under {disruption}"),
             _ => "without any disruption".to_string(),
         };
         Some((cause, self.rerun_command(test, evaluation.timing, *result.unstable_seeds.first()?)))
     }
 
-    pub(super) fn rerun_command(&self, test: &Test, timing: Timing, seed: u64) -> String {
-        let file = kernel::files::relative(&self.dir.join(format!("{}.toml", test.name())));
-        let sets = CELL_KEYS.iter().zip(self.case.cell(test, timing));
+    pub(super) fn rerun_command(
+        &self,
+        test: &TestCondition,
+        timing: RaftTiming,
+        seed: u64,
+    ) -> String {
+        let file = kernel::files::relative_to_cwd(
+            &self.scenario_dir.join(format!("{}.toml", test.scenario_name())),
+        );
+        let sets = STUDY_CELL_KEYS.iter().zip(self.target.study_cell_values(test, timing));
         let sets: Vec<String> = sets.map(|(key, value)| format!("{key}={value}")).collect();
-        format!("{} run {} --seed {seed} --set {}", self.program, quoted(&file), sets.join(" "))
+        format!(
+            "{} run {} --seed {seed} --set {}",
+            self.program_name,
+            shell_quote(&file),
+            sets.join(" ")
+        )
     }
 
     /// Returns the 95% upper confidence bound on needless elections per month, for settings that
     /// had none in any seed.
-    pub(super) fn undetected_per_month(&self) -> f64 {
-        let fraction =
-            1.0 - 0.05f64.powf(1.0 / (self.round.seeds.end - self.round.seeds.start) as f64);
+    pub(super) fn undetected_elections_bound(&self) -> f64 {
+        let fraction = 1.0
+            - 0.05f64.powf(1.0 / (self.last_round.seeds.end - self.last_round.seeds.start) as f64);
         fraction
-            * self.case.disruptions().iter().map(|disruption| disruption.per_month).sum::<f64>()
+            * self
+                .target
+                .all_disruptions()
+                .iter()
+                .map(|disruption| disruption.per_month)
+                .sum::<f64>()
     }
 }

@@ -8,22 +8,22 @@ use std::time::{Duration, Instant};
 
 use kernel::error::Error;
 use kernel::hash::short_hash;
-use kernel::parallel::Stop;
-use kernel::result_store::lock;
+use kernel::parallel::ShouldStopFn;
+use kernel::result_store::lock_directory;
 use kernel::session::Session;
-use report::progress::{Progress, with_periodic_updates};
+use report::progress::{ProgressLine, with_periodic_updates};
 
-use super::case::Case;
+use super::case::TuningTarget;
 use super::disruption::Disruption;
 use super::outcome::TuneResult;
-use super::search::{self, RoundResult};
-use super::trial::{Halt, TrialRunner};
+use super::search::{self, SearchRoundResult};
+use super::trial::{RoundAbort, TimingEvaluator};
 use crate::machine::load::require_store_node;
-use crate::machine::{Load, MachineSpec};
-use crate::systems::{System, Timing};
+use crate::machine::{ClusterLoad, MachineSpec};
+use crate::systems::{RaftTiming, TunableSystem};
 
 /// The number of seeds in each round.
-const ROUNDS: [u64; 4] = [8, 32, 64, 100];
+const SEEDS_PER_ROUND: [u64; 4] = [8, 32, 64, 100];
 
 /// The inputs and options of a search for timeouts.
 #[derive(Clone, Debug)]
@@ -31,116 +31,124 @@ pub struct TuneConfig {
     /// The hardware of the hosts.
     pub machine: MachineSpec,
     /// The cluster size and write load.
-    pub load: Load,
+    pub load: ClusterLoad,
     /// The system whose settings are recommended.
-    pub system: &'static System,
+    pub system: &'static TunableSystem,
     /// The current settings (`--now`), where they differ from the system's defaults.
-    pub now: Vec<(String, String)>,
+    pub current_settings: Vec<(String, String)>,
     /// The disruptions that must not cause an election.
-    pub survive: Vec<Disruption>,
+    pub user_disruptions: Vec<Disruption>,
     /// How long to refine the result. The first round always finishes.
-    pub time: Duration,
-    /// If set, runs a single round with these seeds, and ignores `time`.
+    pub time_budget: Duration,
+    /// If set, runs a single round with these seeds, and ignores `time_budget`.
     pub seeds: Option<Range<u64>>,
     /// The number of worker processes.
     pub jobs: usize,
     /// The parent directory, in which each distinct set of inputs gets a subdirectory. The default
     /// is under [`Session::state`].
-    pub directory: Option<PathBuf>,
+    pub parent_dir: Option<PathBuf>,
 }
 
 /// A search whose inputs have been validated. It holds the lock on its directory.
-pub struct Tuner<'a> {
+pub struct TimeoutTuner<'a> {
     session: &'a Session,
     config: TuneConfig,
-    case: Case,
-    current: Timing,
+    target: TuningTarget,
+    current_timing: RaftTiming,
     dir: PathBuf,
     _lock: File,
 }
 
-impl<'a> Tuner<'a> {
+impl<'a> TimeoutTuner<'a> {
     /// Validates `config`, and locks the directory for its inputs.
-    pub fn new(session: &'a Session, config: TuneConfig) -> Result<Tuner<'a>, Error> {
+    pub fn new(session: &'a Session, config: TuneConfig) -> Result<TimeoutTuner<'a>, Error> {
         require_store_node(session)?;
-        let current = config.system.current_timing(&config.now)?;
-        let machine = config.machine.constants(session)?;
-        let case = Case {
+        let current_timing = config.system.parse_current_timing(&config.current_settings)?;
+        let host_profile = config.machine.load_constants(session)?;
+        let target = TuningTarget {
             system: config.system,
-            machine,
+            host_profile,
             load: config.load,
-            survive: config.survive.clone(),
+            user_disruptions: config.user_disruptions.clone(),
         };
-        case.validate().map_err(Error::usage)?;
+        target.validate().map_err(Error::usage)?;
         if config.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
             return Err(Error::usage("--seeds: at most 100,000 seeds are allowed"));
         }
         // The hash omits the current settings. They are only one more cell, so cached runs stay
         // valid when they change.
-        let files = short_hash(format!("{:?}", case.files()).as_bytes());
+        let files = short_hash(format!("{:?}", target.generate_files()).as_bytes());
         let name = format!("{}-{}", config.system.name, &files[..8]);
-        let dir = config.directory.clone().unwrap_or_else(|| session.state_dir("tune")).join(name);
+        let dir = config.parent_dir.clone().unwrap_or_else(|| session.state_dir("tune")).join(name);
         std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
-        let _lock = lock(&dir)?;
-        Ok(Tuner { session, config, case, current, dir, _lock })
+        let _lock = lock_directory(&dir)?;
+        Ok(TimeoutTuner { session, config, target, current_timing, dir, _lock })
     }
 
     /// Runs the rounds. Returns `None` if `stop` interrupted the search before the first round was
     /// complete.
-    pub fn run(&self, stop: Stop<'_>) -> Result<Option<TuneResult>, Error> {
-        let Tuner { session, config, case, dir, .. } = self;
-        session.note(&format!("{}\n", config.machine.describe(&case.machine.hardware)));
-        Ok(self.refine(stop)?.map(|result| TuneResult {
+    pub fn run(&self, stop: ShouldStopFn<'_>) -> Result<Option<TuneResult>, Error> {
+        let TimeoutTuner { session, config, target: case, dir, .. } = self;
+        session.emit_diagnostic(&format!(
+            "{}\n",
+            config.machine.describe(&case.host_profile.hardware)
+        ));
+        Ok(self.run_rounds(stop)?.map(|result| TuneResult {
             machine: config.machine.clone(),
-            current_is_default: config.now.is_empty(),
-            case: case.clone(),
-            round: result,
-            dir: dir.clone(),
-            program: session.registry.program(),
+            current_is_default: config.current_settings.is_empty(),
+            target: case.clone(),
+            last_round: result,
+            scenario_dir: dir.clone(),
+            program_name: session.registry.program(),
         }))
     }
 
     /// Runs rounds until the time is up, and returns the result of the last complete one.
-    fn refine(&self, stop: Stop<'_>) -> Result<Option<RoundResult>, Error> {
-        let Tuner { session, config, case, .. } = self;
-        let rounds =
-            config.seeds.clone().map_or_else(|| ROUNDS.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
+    fn run_rounds(&self, stop: ShouldStopFn<'_>) -> Result<Option<SearchRoundResult>, Error> {
+        let TimeoutTuner { session, config, target, .. } = self;
+        let rounds = config
+            .seeds
+            .clone()
+            .map_or_else(|| SEEDS_PER_ROUND.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
         let start = Instant::now();
         let stop_flag = AtomicBool::new(false);
         let mut latest = None;
-        let mut progress =
-            Progress::new("tune", if config.seeds.is_some() { 0 } else { config.time.as_secs() });
+        let mut progress = ProgressLine::new(
+            "tune",
+            if config.seeds.is_some() { 0 } else { config.time_budget.as_secs() },
+        );
         for seeds in rounds {
             let has_result = latest.is_some();
-            let should_stop = || stop() || (has_result && start.elapsed() > config.time);
+            let should_stop = || stop() || (has_result && start.elapsed() > config.time_budget);
             if should_stop() {
                 break;
             }
-            let runner = TrialRunner {
+            let runner = TimingEvaluator {
                 session,
                 dir: self.dir.clone(),
                 seeds,
                 jobs: config.jobs,
-                stop: &|| stop_flag.load(Ordering::SeqCst),
+                should_stop: &|| stop_flag.load(Ordering::SeqCst),
             };
             let watch = || {
                 progress.tick_elapsed();
                 stop_flag.fetch_or(should_stop(), Ordering::SeqCst);
             };
-            let round =
-                with_periodic_updates(watch, || search::run_round(&runner, case, self.current));
+            let round = with_periodic_updates(watch, || {
+                search::run_search_round(&runner, target, self.current_timing)
+            });
             progress.clear();
             match round {
                 Ok(result) => {
-                    session.note(&format!(
+                    session.emit_diagnostic(&format!(
                         "{:>3} s  {}\n",
                         start.elapsed().as_secs(),
-                        summary_line(case, &result)
+                        format_round_summary(target, &result)
                     ));
                     latest = Some(result);
                 }
-                Err(Halt::Stopped) => break,
-                Err(Halt::Failed(error)) => return Err(error),
+                Err(RoundAbort::Stopped) => break,
+                Err(RoundAbort::Failed(error)) => return Err(error),
             }
         }
         Ok(latest)
@@ -148,7 +156,7 @@ impl<'a> Tuner<'a> {
 }
 
 /// Summarises a round in one line.
-fn summary_line(case: &Case, result: &RoundResult) -> String {
+fn format_round_summary(case: &TuningTarget, result: &SearchRoundResult) -> String {
     let summary = result.best().map_or("no stable setting".to_string(), |best| {
         (case.system.format_settings)(best.timing).replace('\n', "  ")
     });

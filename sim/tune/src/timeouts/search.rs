@@ -9,50 +9,55 @@
 
 use std::ops::Range;
 
-use super::case::Case;
-use super::trial::{Evaluation, Halt, TrialRunner};
-use crate::machine::round_trip;
+use super::case::TuningTarget;
+use super::trial::{RoundAbort, TimingEvaluation, TimingEvaluator};
+use crate::machine::round_trip_time;
 use crate::machine::shape::P50;
-use crate::systems::{Advice, Timing};
+use crate::systems::{RaftTiming, VendorAdvice};
 
 /// How many timeouts to evaluate on each side of the first stable one.
-const NEIGHBOURS: usize = 2;
+const NEIGHBOUR_TIMEOUTS: usize = 2;
 
 /// The result of one round of the search.
-pub struct RoundResult {
+pub struct SearchRoundResult {
     /// The seeds that the round ran.
     pub seeds: Range<u64>,
     /// All settings that were evaluated, in ascending order of election timeout.
-    pub evaluations: Vec<Evaluation>,
+    pub evaluations: Vec<TimingEvaluation>,
     /// The user's current settings.
-    pub current: Timing,
+    pub current_timing: RaftTiming,
     /// The recommendation of the system's developers.
-    pub advice: Advice,
+    pub vendor_advice: VendorAdvice,
     /// The sensitivity checks: each variant's description, and its first stable settings, if any.
-    pub sensitivity: Vec<(String, Option<Evaluation>)>,
+    pub sensitivity_checks: Vec<(String, Option<TimingEvaluation>)>,
 }
 
-impl RoundResult {
+impl SearchRoundResult {
     /// Returns the stable settings with the shortest time without a leader. If that time is not
     /// estimated for the system, returns those with the shortest timeout.
-    pub fn best(&self) -> Option<&Evaluation> {
+    pub fn best(&self) -> Option<&TimingEvaluation> {
         let stable = self.evaluations.iter().filter(|evaluation| evaluation.is_stable());
         stable.min_by(|a, b| recovery_ms(a)[0].total_cmp(&recovery_ms(b)[0]))
     }
 
     /// Returns the index of an evaluation of the best, current or advised settings that has not yet
     /// used all seeds.
-    fn unconfirmed(&self) -> Option<usize> {
-        let named = [self.best().map(|best| best.timing), Some(self.current), self.advice.timing];
+    fn unconfirmed_index(&self) -> Option<usize> {
+        let named = [
+            self.best().map(|best| best.timing),
+            Some(self.current_timing),
+            self.vendor_advice.shortest_timing,
+        ];
         let seed_count = (self.seeds.end - self.seeds.start) as usize;
         self.evaluations.iter().position(|evaluation| {
-            named.contains(&Some(evaluation.timing)) && evaluation.needless.seeds < seed_count
+            named.contains(&Some(evaluation.timing))
+                && evaluation.disruption_elections.seeds < seed_count
         })
     }
 
     /// Returns the evaluation of `timing`. Panics if there is none; the current and advised
     /// settings always have one.
-    pub fn evaluation(&self, timing: Timing) -> &Evaluation {
+    pub fn evaluation_of(&self, timing: RaftTiming) -> &TimingEvaluation {
         self.evaluations
             .iter()
             .find(|evaluation| evaluation.timing == timing)
@@ -61,9 +66,9 @@ impl RoundResult {
 
     /// Whether `evaluation` is on the Pareto front of recovery time and needless elections: no
     /// other settings are at least as good in both, and better in one.
-    pub fn is_on_front(&self, evaluation: &Evaluation) -> bool {
-        let objectives = |evaluation: &Evaluation| {
-            [recovery_ms(evaluation)[0], evaluation.needless_per_month()[0]]
+    pub fn is_on_pareto_front(&self, evaluation: &TimingEvaluation) -> bool {
+        let objectives = |evaluation: &TimingEvaluation| {
+            [recovery_ms(evaluation)[0], evaluation.total_monthly_elections()[0]]
         };
         let own = objectives(evaluation);
         !self
@@ -76,76 +81,78 @@ impl RoundResult {
 
 /// Returns the recovery time after a crash as `[mean, lower bound, upper bound]`. This is the time
 /// without a leader, or the election timeout if that time is not estimated.
-pub fn recovery_ms(evaluation: &Evaluation) -> [f64; 3] {
-    let timeout = [evaluation.timing.election.min.as_secs_f64() * 1e3; 3];
-    evaluation.no_leader.as_ref().map_or(timeout, |s| [s.mean, s.ci[0], s.ci[1]])
+pub fn recovery_ms(evaluation: &TimingEvaluation) -> [f64; 3] {
+    let timeout = [evaluation.timing.election_timeout.min.as_secs_f64() * 1e3; 3];
+    evaluation.no_leader_ms.as_ref().map_or(timeout, |s| [s.mean, s.ci[0], s.ci[1]])
 }
 
 /// Runs one round of the search.
-pub fn run_round(
-    runner: &TrialRunner<'_>,
-    case: &Case,
-    current: Timing,
-) -> Result<RoundResult, Halt> {
-    runner.prepare(case)?;
+pub fn run_search_round(
+    runner: &TimingEvaluator<'_>,
+    case: &TuningTarget,
+    current_timing: RaftTiming,
+) -> Result<SearchRoundResult, RoundAbort> {
+    runner.write_input_files(case)?;
     runner.validate_disruptions(case)?;
-    let machine = &case.machine.hardware;
-    let mut candidates = (case.system.candidates)();
+    let machine = &case.host_profile.hardware;
+    let mut candidates = (case.system.candidate_timings)();
     // Votes must arrive before the next election starts.
     candidates.retain(|timing| {
-        (case.system.store_timing)(*timing).election.min > round_trip(machine, P50)
+        (case.system.to_store_timing)(*timing).election_timeout.min > round_trip_time(machine, P50)
     });
-    let by_timeout: Vec<&[Timing]> =
-        candidates.chunk_by(|a, b| a.election.min == b.election.min).collect();
-    let first = first_stable(runner, case, &candidates)?;
+    let by_timeout: Vec<&[RaftTiming]> =
+        candidates.chunk_by(|a, b| a.election_timeout.min == b.election_timeout.min).collect();
+    let first = first_stable_timing(runner, case, &candidates)?;
     let index = first
         .and_then(|first| by_timeout.iter().position(|group| group.contains(&first)))
         .unwrap_or(by_timeout.len());
-    let mut tried = by_timeout
-        [index.saturating_sub(NEIGHBOURS)..by_timeout.len().min(index + NEIGHBOURS + 1)]
+    let mut tried = by_timeout[index.saturating_sub(NEIGHBOUR_TIMEOUTS)
+        ..by_timeout.len().min(index + NEIGHBOUR_TIMEOUTS + 1)]
         .concat();
-    let advice = (case.system.advice)(machine);
-    tried.extend([current].into_iter().chain(advice.timing));
-    tried.sort_by_key(|t| (t.election.min, t.heartbeat, t.election.max, t.tick));
+    let vendor_advice = (case.system.vendor_advice)(machine);
+    tried.extend([current_timing].into_iter().chain(vendor_advice.shortest_timing));
+    tried.sort_by_key(|t| (t.election_timeout.min, t.heartbeat, t.election_timeout.max, t.tick));
     tried.dedup();
-    let evaluations = runner.rough().evaluate(case, &tried)?;
-    let mut result = RoundResult {
+    let evaluations = runner.for_rough_estimate().evaluate(case, &tried)?;
+    let mut result = SearchRoundResult {
         seeds: runner.seeds.clone(),
         evaluations,
-        current,
-        advice,
-        sensitivity: Vec::new(),
+        current_timing,
+        vendor_advice,
+        sensitivity_checks: Vec::new(),
     };
     // With all seeds, the best settings may turn out unstable. The next best then need all seeds
     // too.
-    while let Some(index) = result.unconfirmed() {
+    while let Some(index) = result.unconfirmed_index() {
         result.evaluations[index] =
             runner.evaluate(case, &[result.evaluations[index].timing])?.remove(0);
     }
     let Some(best) = result.best().map(|evaluation| evaluation.timing) else { return Ok(result) };
-    candidates.retain(|timing| timing.election.min >= best.election.min && *timing != best);
+    candidates.retain(|timing| {
+        timing.election_timeout.min >= best.election_timeout.min && *timing != best
+    });
     candidates.insert(0, best);
-    for (suffix, change, case) in case.variants() {
-        let runner = TrialRunner {
+    for (suffix, change, case) in case.sensitivity_variants() {
+        let runner = TimingEvaluator {
             dir: runner.dir.join(format!("other_{suffix}")),
             ..runner.with_fewer_seeds(4)
         };
-        runner.prepare(&case)?;
-        let evaluation = match first_stable(&runner, &case, &candidates)? {
-            Some(timing) => runner.rough().evaluate(&case, &[timing])?.pop(),
+        runner.write_input_files(&case)?;
+        let evaluation = match first_stable_timing(&runner, &case, &candidates)? {
+            Some(timing) => runner.for_rough_estimate().evaluate(&case, &[timing])?.pop(),
             None => None,
         };
-        result.sensitivity.push((change, evaluation));
+        result.sensitivity_checks.push((change, evaluation));
     }
     Ok(result)
 }
 
 /// Returns the first of `candidates` that is stable.
-fn first_stable(
-    runner: &TrialRunner<'_>,
-    case: &Case,
-    candidates: &[Timing],
-) -> Result<Option<Timing>, Halt> {
+fn first_stable_timing(
+    runner: &TimingEvaluator<'_>,
+    case: &TuningTarget,
+    candidates: &[RaftTiming],
+) -> Result<Option<RaftTiming>, RoundAbort> {
     for timing in candidates {
         let is_stable = |seeds| runner.is_stable(case, *timing, seeds);
         if is_stable(2)? && is_stable(16)? && is_stable(u64::MAX)? {

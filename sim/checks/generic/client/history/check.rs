@@ -1,74 +1,78 @@
 //! Checks a [`ClientHistory`]: passes it to `judge` at the end of the run, and converts the report
 //! to a conclusion and evidence. `acked_durable`, `linearizable`, `read_fresh` and `consistent` all
-//! use this for the clients of unmodified programs, each with its own [`Level`].
+//! use this for the clients of unmodified programs, each with its own [`HistoryLevel`].
 
 use judge::Ruling;
 use judge::recorded::{Consistency, Dialect, Model, Options, Recording, Report};
 use programs::HistoryEvent;
-use seed::check::{Check, CheckSettings, Conclusion, Excused, Fact, Finding, View};
+use seed::check::{
+    Check, CheckSettings, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent,
+};
 use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::{Evidence, MistakeKind};
+use seed::evidence::{CheckEvidence, TestMistakeKind};
 
-use super::explain::{Explainer, Explanation, hint, seconds};
-use super::level::Level;
-use super::prepare::Prepared;
+use super::explain::{ViolationExplainer, ViolationExplanation, format_seconds, missing_key_hint};
+use super::level::HistoryLevel;
+use super::prepare::PreparedHistory;
 use super::record::ClientHistory;
 use crate::common::entry::reject_argument;
 
 /// The maximum number of search steps for one history, which take a few seconds.
-const BUDGET: u64 = 50_000_000;
+const SEARCH_STEPS_MAX: u64 = 50_000_000;
 
 pub(crate) struct HistoryCheck {
     pub(super) history: ClientHistory,
-    level: Level,
+    required_level: HistoryLevel,
     model: Option<Model>,
     /// Whether the scenario has this check only as its node's default.
-    is_default: bool,
+    is_enabled_by_default: bool,
     /// The host and key of the first read-back that a built-in client abandoned.
-    unreadable: Option<(usize, String)>,
-    pub(super) evidence: Evidence,
+    first_failed_read_back: Option<(usize, String)>,
+    pub(super) evidence: CheckEvidence,
 }
 
 impl HistoryCheck {
-    pub(crate) fn new(level: Level) -> HistoryCheck {
+    pub(crate) fn new(required_level: HistoryLevel) -> HistoryCheck {
         HistoryCheck {
             history: ClientHistory::default(),
-            level,
+            required_level,
             model: None,
-            is_default: false,
-            unreadable: None,
-            evidence: Evidence::default(),
+            is_enabled_by_default: false,
+            first_failed_read_back: None,
+            evidence: CheckEvidence::default(),
         }
     }
 
-    fn report(&self, prepared: &Prepared) -> Result<Report, String> {
+    fn run_judge(&self, prepared: &PreparedHistory) -> Result<Report, String> {
         let mut recording = Recording::new(Dialect::Edn);
-        prepared.entries.iter().try_for_each(|(_, entry)| recording.push(entry.clone()))?;
+        prepared.events.iter().try_for_each(|(_, entry)| recording.push_event(entry.clone()))?;
         let mut options = Options::default();
         options.model = self.model;
-        options.consistency = self.level.consistency();
-        options.budget = BUDGET;
+        options.consistency = self.required_level.consistency();
+        options.budget = SEARCH_STEPS_MAX;
         recording.judge(&options).or_else(|why| {
             // The Kafka model checks its own anomalies instead of linearizability.
             options.consistency = None;
-            let fallback =
-                recording.judge(&options).ok().filter(|_| self.level == Level::Linearizable);
+            let fallback = recording
+                .judge(&options)
+                .ok()
+                .filter(|_| self.required_level == HistoryLevel::Linearizable);
             fallback.filter(|report| report.model == Model::Kafka).ok_or(why)
         })
     }
 
     /// Checks the history and fills in the evidence. `is_overdue` means that the cluster never
     /// recovered.
-    pub(super) fn judge(
+    pub(super) fn check_history(
         &mut self,
         host_name: &dyn Fn(usize) -> String,
         is_overdue: bool,
     ) -> Conclusion {
-        if self.history.is_incomplete || self.history.operations.is_empty() {
+        if self.history.has_rejected_line || self.history.operations.is_empty() {
             return Conclusion::Holds;
         }
-        let prepared = self.history.prepare(self.level == Level::Durable);
-        let report = match self.report(&prepared) {
+        let prepared = self.history.prepare_for_judge(self.required_level == HistoryLevel::Durable);
+        let report = match self.run_judge(&prepared) {
             Ok(report) => report,
             Err(why) => {
                 let advice =
@@ -79,41 +83,50 @@ impl HistoryCheck {
                     ""
                 };
                 let text = format!("the clients' history cannot be checked: {why}{advice}");
-                self.evidence = Evidence::default().mistake(MistakeKind::ClientOutput, text);
+                self.evidence =
+                    CheckEvidence::default().with_test_mistake(TestMistakeKind::ClientOutput, text);
                 return Conclusion::Holds;
             }
         };
-        let explainer = Explainer { history: &self.history, prepared: &prepared, host_name };
-        let mut evidence = self.counts(&report, &prepared);
-        let unread = report.counts.first_unread.and_then(|index| explainer.operation_at(index));
-        let blamed = report.violation.as_ref().map(|violation| explainer.blamed(violation));
+        let explainer =
+            ViolationExplainer { history: &self.history, prepared: &prepared, host_name };
+        let mut evidence = self.build_evidence(&report, &prepared);
+        let unread =
+            report.counts.first_unread_write.and_then(|index| explainer.operation_of_event(index));
+        let blamed =
+            report.violation.as_ref().map(|violation| explainer.blamed_operation(violation));
         let uncertain = blamed
             .filter(|op| self.history.may_reflect_unreported_write(&prepared.operations[*op]));
-        let explanation = match (&report.violation, &self.unreadable) {
+        let explanation = match (&report.violation, &self.first_failed_read_back) {
             (Some(violation), _) if uncertain.is_none() => {
-                Some(explainer.explain(self.level, &report, violation))
+                Some(explainer.explain(self.required_level, &report, violation))
             }
-            (None, Some((host, key))) if self.level == Level::Durable && !is_overdue => {
+            (None, Some((host, key)))
+                if self.required_level == HistoryLevel::Durable && !is_overdue =>
+            {
                 let text = format!(
                     "the service does not answer reads though all is healed; {} gave up on {key:?}",
                     host_name(*host)
                 );
-                Some(Explanation { text, hosts: vec![*host], operations: Vec::new() })
+                Some(ViolationExplanation { text, hosts: vec![*host], operations: Vec::new() })
             }
             _ => None,
         };
-        let conclusion = if let Some(Explanation { text, hosts, operations }) = explanation {
-            evidence.operations = operations;
+        let conclusion = if let Some(ViolationExplanation { text, hosts, operations }) = explanation
+        {
+            evidence.violation_operations = operations;
             Conclusion::Violated(Finding { hosts, text })
         } else if let Some(read) = uncertain {
             Conclusion::Undecided(format!(
                 "{} is a violation unless a failed or killed client run left a write unreported; print an \
                  \"invoke\" line before each request, or write each value only once",
-                explainer.describe(read)
+                explainer.describe_operation(read)
             ))
         } else if let Some(write) = unread {
-            evidence = evidence
-                .mistake(MistakeKind::NoReadBack, never_read_message(&explainer, &report, write));
+            evidence = evidence.with_test_mistake(
+                TestMistakeKind::NoReadBack,
+                never_read_message(&explainer, &report, write),
+            );
             Conclusion::Holds
         } else {
             undecided_reason(&explainer, &report).map_or(Conclusion::Holds, Conclusion::Undecided)
@@ -122,43 +135,44 @@ impl HistoryCheck {
         conclusion
     }
 
-    fn counts(&self, report: &Report, prepared: &Prepared) -> Evidence {
-        if self.level == Level::Durable && report.model == Model::Mutex {
+    fn build_evidence(&self, report: &Report, prepared: &PreparedHistory) -> CheckEvidence {
+        if self.required_level == HistoryLevel::Durable && report.model == Model::Mutex {
             // A lock leaves nothing to read back.
-            return Evidence::default();
+            return CheckEvidence::default();
         }
         let counts = &report.counts;
         let mut evidence =
-            Evidence::default().count(counts.writes_acknowledged, "writes acknowledged");
-        evidence = match self.level {
-            Level::Durable => evidence.count(counts.writes_read_back, "read back"),
+            CheckEvidence::default().with_count(counts.writes_acknowledged, "writes acknowledged");
+        evidence = match self.required_level {
+            HistoryLevel::Durable => evidence.with_count(counts.writes_read_back, "read back"),
             _ if report.verdict == "linearizable" => {
-                evidence.count(counts.reads, "reads linearizable")
+                evidence.with_count(counts.reads, "reads linearizable")
             }
-            _ => evidence.count(counts.reads, "reads consistent"),
+            _ => evidence.with_count(counts.reads, "reads consistent"),
         };
-        if prepared.excused > 0 {
+        if prepared.synthetic_write_count > 0 {
             let what = "unreported values excused by failed client runs";
-            evidence = evidence.count(prepared.excused as u64, what);
+            evidence = evidence.with_count(prepared.synthetic_write_count as u64, what);
         }
         let observes = |f: &str| matches!(f, "cas" | "acquire");
         let has_observed =
             counts.reads > 0 || prepared.operations.iter().any(|op| observes(&op.request.f));
-        if self.is_default {
+        if self.is_enabled_by_default {
             evidence
         } else if counts.writes_acknowledged == 0 {
-            evidence.gap("no write was acknowledged, so there was nothing to check")
-        } else if self.level != Level::Durable && !has_observed {
-            let level = self.level.name();
-            evidence
-                .gap(format!("no client read a key that was written, so any history is {level}"))
+            evidence.with_vacuity_reason("no write was acknowledged, so there was nothing to check")
+        } else if self.required_level != HistoryLevel::Durable && !has_observed {
+            let level = self.required_level.name();
+            evidence.with_vacuity_reason(format!(
+                "no client read a key that was written, so any history is {level}"
+            ))
         } else {
             evidence
         }
     }
 }
 
-fn never_read_message(explainer: &Explainer<'_>, report: &Report, write: usize) -> String {
+fn never_read_message(explainer: &ViolationExplainer<'_>, report: &Report, write: usize) -> String {
     let counts = &report.counts;
     let advice = match report.model {
         Model::Queue => "`drain` the queue, or `dequeue` until it gets null",
@@ -172,20 +186,20 @@ fn never_read_message(explainer: &Explainer<'_>, report: &Report, write: usize) 
          must {advice}",
         counts.writes_acknowledged.saturating_sub(counts.writes_read_back),
         counts.writes_acknowledged,
-        explainer.describe(write)
+        explainer.describe_operation(write)
     )
 }
 
 /// Returns the reason why a history without a violation still cannot pass, if there is one.
-fn undecided_reason(explainer: &Explainer<'_>, report: &Report) -> Option<String> {
+fn undecided_reason(explainer: &ViolationExplainer<'_>, report: &Report) -> Option<String> {
     let prepared = explainer.prepared;
-    if let Some(read) = prepared.unexcused {
+    if let Some(read) = prepared.first_unexcused_read {
         return Some(format!(
             "no client reported writing the value of {}{}, and failed or killed client runs do not account \
              for it (unreported values: {}); print an \"invoke\" line before each request, and flush stdout",
-            explainer.describe(read),
-            hint(&prepared.operations[read].output),
-            prepared.excused
+            explainer.describe_operation(read),
+            missing_key_hint(&prepared.operations[read].output),
+            prepared.synthetic_write_count
         ));
     }
     let checked_something = report.counts.writes_acknowledged + report.counts.reads > 0;
@@ -218,9 +232,9 @@ impl Check for HistoryCheck {
     hears!(ClientEvent, HistoryEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.model = parse_setting(Model::ALL, "model", settings.model.as_deref())?;
-        self.is_default = settings.is_default;
-        if let Level::Configured(consistency) = &mut self.level {
+        self.model = parse_setting(Model::ALL, "model", settings.model_name.as_deref())?;
+        self.is_enabled_by_default = settings.uses_default_checks;
+        if let HistoryLevel::FromScenario(consistency) = &mut self.required_level {
             *consistency =
                 parse_setting(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
             if *consistency == Some(Consistency::Durable) {
@@ -230,78 +244,88 @@ impl Check for HistoryCheck {
             }
         }
         // Checking an empty history reveals whether the model supports this consistency level.
-        self.model.map_or(Ok(()), |_| self.report(&self.history.prepare(false)).map(drop))
+        self.model
+            .map_or(Ok(()), |_| self.run_judge(&self.history.prepare_for_judge(false)).map(drop))
     }
 
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get::<HistoryEvent>() {
             self.history.record(fact.host, fact.at, event);
         } else if let Some(ClientEvent::ReadBackFailed { key, .. }) = fact.get() {
-            self.unreadable.get_or_insert_with(|| (fact.host, key.clone()));
+            self.first_failed_read_back.get_or_insert_with(|| (fact.host, key.clone()));
         }
         Ok(())
     }
 
-    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
-        self.judge(&|host| view.name(host).to_string(), view.overdue())
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        self.check_history(&|host| view.host_name(host).to_string(), view.is_recovery_overdue())
     }
 
-    fn evidence(&self, view: &View<'_>) -> Evidence {
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
         let evidence = self.evidence.clone();
         // The final fault restarts a hung server, so the read-back would not reveal the hang.
         let stalled =
-            view.instants().load_ended.and_then(|ended| self.history.stalled_since(ended));
-        if let Some(since) = stalled.filter(|_| !view.faults_had_effect() && !self.is_default) {
-            return evidence.gap(format!(
+            view.phase_times().load_ended.and_then(|ended| self.history.stalled_since(ended));
+        if let Some(since) =
+            stalled.filter(|_| !view.faults_had_effect() && !self.is_enabled_by_default)
+        {
+            return evidence.with_vacuity_reason(format!(
                 "no operation succeeded from {} to the end of the load, though no fault was injected; did \
                  the server hang or exit?",
-                seconds(since)
+                format_seconds(since)
             ));
         }
-        if matches!(self.level, Level::Configured(_)) && self.history.operations.is_empty() {
-            return evidence
-                .gap("`consistent` checks the operations that clients print, and there were none");
+        if matches!(self.required_level, HistoryLevel::FromScenario(_))
+            && self.history.operations.is_empty()
+        {
+            return evidence.with_vacuity_reason(
+                "`consistent` checks the operations that clients print, and there were none",
+            );
         }
         evidence
     }
 }
 
 /// One check for two kinds of clients. Clients of built-in nodes know the version of each value,
-/// and `versioned` checks them during the run. The history of all other clients is passed to
+/// and `versioned_check` checks them during the run. The history of all other clients is passed to
 /// `judge`.
-pub(crate) struct ByClientKind<V> {
-    versioned: V,
-    unversioned: HistoryCheck,
+pub(crate) struct ClientKindDispatch<V> {
+    versioned_check: V,
+    history_check: HistoryCheck,
 }
 
-impl<V: Check + Default + 'static> ByClientKind<V> {
+impl<V: Check + Default + 'static> ClientKindDispatch<V> {
     /// Creates the check, which takes no argument.
-    pub(crate) fn make(argument: Option<&str>, level: Level) -> Result<Box<dyn Check>, String> {
+    pub(crate) fn make_check(
+        argument: Option<&str>,
+        level: HistoryLevel,
+    ) -> Result<Box<dyn Check>, String> {
         reject_argument(argument)?;
-        Ok(Box::new(ByClientKind {
-            versioned: V::default(),
-            unversioned: HistoryCheck::new(level),
+        Ok(Box::new(ClientKindDispatch {
+            versioned_check: V::default(),
+            history_check: HistoryCheck::new(level),
         }))
     }
 }
 
-impl<V: Check> Check for ByClientKind<V> {
+impl<V: Check> Check for ClientKindDispatch<V> {
     hears!(KernelEvent, ClientEvent, HistoryEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.unversioned.configure(settings)
+        self.history_check.configure(settings)
     }
 
-    fn observe(&mut self, fact: &Fact<'_>, view: &View<'_>) -> Result<(), Finding> {
-        if self.unversioned.history.has_client(fact.host) || fact.get::<HistoryEvent>().is_some() {
-            self.unversioned.observe(fact, view)
+    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
+        if self.history_check.history.has_client(fact.host) || fact.get::<HistoryEvent>().is_some()
+        {
+            self.history_check.observe(fact, view)
         } else {
-            self.versioned.observe(fact, view)
+            self.versioned_check.observe(fact, view)
         }
     }
 
-    fn conclude(&mut self, view: &View<'_>) -> Conclusion {
-        match (self.unversioned.conclude(view), self.versioned.conclude(view)) {
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        match (self.history_check.conclude(view), self.versioned_check.conclude(view)) {
             (violated @ Conclusion::Violated(_), _) | (_, violated @ Conclusion::Violated(_)) => {
                 violated
             }
@@ -309,18 +333,18 @@ impl<V: Check> Check for ByClientKind<V> {
         }
     }
 
-    fn evidence(&self, view: &View<'_>) -> Evidence {
-        if self.unversioned.history.runs.is_empty() {
-            return self.versioned.evidence(view);
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        if self.history_check.history.client_runs.is_empty() {
+            return self.versioned_check.evidence(view);
         }
-        self.unversioned.evidence(view)
+        self.history_check.evidence(view)
     }
 
     fn reads_back(&self) -> bool {
-        self.versioned.reads_back()
+        self.versioned_check.reads_back()
     }
 
-    fn excused(&self) -> Option<Excused> {
-        self.versioned.excused()
+    fn excused(&self) -> Option<ExcusedViolations> {
+        self.versioned_check.excused()
     }
 }

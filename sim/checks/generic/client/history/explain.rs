@@ -9,86 +9,91 @@ use judge::recorded::{Report, Violation};
 use seed::Time;
 use seed::evidence;
 
-use super::level::Level;
+use super::level::HistoryLevel;
 use super::prepare::{
-    Prepared, are_registers, is_register_read, looks_like_null, may_have_written, written,
+    PreparedHistory, are_all_register_ops, is_register_read, looks_like_null, may_have_written,
+    written_value,
 };
-use super::record::{ClientHistory, Operation};
+use super::record::{ClientHistory, RecordedOperation};
 
-const STALE_READ: &str = "stale read";
+const STALE_READ_LABEL: &str = "stale read";
 
 /// Describes the operations of one history.
-pub(super) struct Explainer<'a> {
+pub(super) struct ViolationExplainer<'a> {
     pub history: &'a ClientHistory,
-    pub prepared: &'a Prepared,
+    pub prepared: &'a PreparedHistory,
     pub host_name: &'a dyn Fn(usize) -> String,
 }
 
 /// A human-readable description of a violation.
-pub(super) struct Explanation {
+pub(super) struct ViolationExplanation {
     pub text: String,
     /// The hosts involved, starting with the host of the blamed operation.
     pub hosts: Vec<usize>,
-    pub operations: Vec<evidence::Operation>,
+    pub operations: Vec<evidence::ViolationOperation>,
 }
 
 /// Formats a virtual time as `2.301 s`.
-pub(super) fn seconds(ns: Time) -> String {
+pub(super) fn format_seconds(ns: Time) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
 }
 
-impl Explainer<'_> {
+impl ViolationExplainer<'_> {
     /// Describes an operation with its completion time, as in `c1's write "k" = 1 at 2.301 s`.
-    pub(super) fn describe(&self, index: usize) -> String {
+    pub(super) fn describe_operation(&self, index: usize) -> String {
         let operation = &self.prepared.operations[index];
         let at = operation.completed.unwrap_or(operation.invoked);
-        let text = operation.request.describe_result(operation.kind, &operation.output);
-        format!("{}'s {text} at {}", (self.host_name)(self.host(index)), seconds(at.at_ns))
+        let text = operation.request.describe_result(operation.outcome, &operation.output);
+        format!(
+            "{}'s {text} at {}",
+            (self.host_name)(self.host_of_operation(index)),
+            format_seconds(at.at_ns)
+        )
     }
 
     /// Returns the operation whose event has the given `:index`.
-    pub(super) fn operation_at(&self, index: i64) -> Option<usize> {
-        Some(self.prepared.entries.get(usize::try_from(index).ok()?)?.0)
+    pub(super) fn operation_of_event(&self, index: i64) -> Option<usize> {
+        Some(self.prepared.events.get(usize::try_from(index).ok()?)?.0)
     }
 
     /// Returns the operation whose result cannot be explained.
-    pub(super) fn blamed(&self, violation: &Violation) -> usize {
+    pub(super) fn blamed_operation(&self, violation: &Violation) -> usize {
         let failing =
             violation.around.iter().find(|bar| bar.failing).map(|bar| bar.id.parse().ok());
         let index = failing.flatten().or(violation.op.as_i64());
-        index.and_then(|index| self.operation_at(index)).unwrap_or_default()
+        index.and_then(|index| self.operation_of_event(index)).unwrap_or_default()
     }
 
-    fn host(&self, index: usize) -> usize {
-        self.history.runs[self.prepared.operations[index].run].host
+    fn host_of_operation(&self, index: usize) -> usize {
+        self.history.client_runs[self.prepared.operations[index].client_run_index].host
     }
 
     pub(super) fn explain(
         &self,
-        level: Level,
+        level: HistoryLevel,
         report: &Report,
         violation: &Violation,
-    ) -> Explanation {
-        let named = |id: &str| self.operation_at(id.parse().ok()?);
-        let blamed = self.blamed(violation);
+    ) -> ViolationExplanation {
+        let named = |id: &str| self.operation_of_event(id.parse().ok()?);
+        let blamed = self.blamed_operation(violation);
         let counts = &report.counts;
         let headline = |otherwise: &str| match level {
-            Level::Durable if counts.writes_lost > 0 => format!(
+            HistoryLevel::Durable if counts.writes_lost > 0 => format!(
                 "acknowledged writes lost: {} of {}",
                 counts.writes_lost, counts.writes_acknowledged
             ),
             _ => otherwise.to_string(),
         };
-        if let Some((kind, details, related)) = self.bad_read(blamed) {
-            let kind = if kind == STALE_READ { headline(kind) } else { kind.to_string() };
-            return self.explanation(format!("{kind}; {details}"), blamed, &related, false);
+        if let Some((kind, details, related)) = self.diagnose_register_read(blamed) {
+            let kind = if kind == STALE_READ_LABEL { headline(kind) } else { kind.to_string() };
+            return self.build_explanation(format!("{kind}; {details}"), blamed, &related, false);
         }
         let anomalies = match violation.anomalies.as_slice() {
             [] => String::new(),
             names => format!(" ({})", names.join(", ")),
         };
         let kind =
-            format!("the {} history is not {}{anomalies}", report.model.word(), level.name());
+            format!("the {} history is not {}{anomalies}", report.model.as_str(), level.name());
         let name_operation = |line: &String| {
             let rename = |line: String, name: &&str| {
                 line.replace(&format!("{name} by "), &format!("{name} in operation "))
@@ -96,36 +101,41 @@ impl Explainer<'_> {
             violation.anomalies.iter().fold(line.trim().to_string(), rename)
         };
         let lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
-        let text = format!("{}; {}: {}", headline(&kind), self.describe(blamed), lines.join("; "));
+        let text = format!(
+            "{}; {}: {}",
+            headline(&kind),
+            self.describe_operation(blamed),
+            lines.join("; ")
+        );
         let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
         // The lines from `judge` refer to operations by their `:index`.
-        self.explanation(text, blamed, &around, !violation.anomalies.is_empty())
+        self.build_explanation(text, blamed, &around, !violation.anomalies.is_empty())
     }
 
     /// If a single register read proves the violation, returns the kind of violation, its details
     /// and the writes involved.
-    fn bad_read(&self, blamed: usize) -> Option<(&'static str, String, Vec<usize>)> {
+    fn diagnose_register_read(&self, blamed: usize) -> Option<(&'static str, String, Vec<usize>)> {
         let operations = &self.prepared.operations;
         let read = &operations[blamed];
-        if !is_register_read(&read.request) || !are_registers(operations) {
+        if !is_register_read(&read.request) || !are_all_register_ops(operations) {
             return None;
         }
         let writes = || {
-            let on_key = |op: &Operation| op.request.key == read.request.key;
+            let on_key = |op: &RecordedOperation| op.request.key == read.request.key;
             operations
                 .iter()
                 .enumerate()
-                .filter(move |(_, op)| on_key(op) && written(&op.request).is_some())
+                .filter(move |(_, op)| on_key(op) && written_value(&op.request).is_some())
         };
-        let wrote_it = |op: &Operation| written(&op.request) == Some(&read.output);
-        let earlier = |op: &Operation| Some(op.invoked) < read.completed;
+        let wrote_it = |op: &RecordedOperation| written_value(&op.request) == Some(&read.output);
+        let earlier = |op: &RecordedOperation| Some(op.invoked) < read.completed;
         let sources: Vec<_> = writes()
             .filter(|(_, op)| wrote_it(op) && earlier(op) && may_have_written(op))
             .collect();
         let newer =
             writes().filter(|(_, op)| may_have_written(op) && !wrote_it(op) && op.precedes(read));
         let newer = newer.max_by_key(|(_, op)| op.completed);
-        let read_phrase = self.describe(blamed);
+        let read_phrase = self.describe_operation(blamed);
         if sources.is_empty() && read.output != Datum::Absent {
             let failed = writes().find(|(_, op)| wrote_it(op) && !may_have_written(op));
             let related = newer.iter().chain(&failed).map(|(index, _)| *index).collect();
@@ -133,7 +143,7 @@ impl Explainer<'_> {
                 let details = format!(
                     "{read_phrase} returned the value of {} (after a timeout a client must print \"info\", \
                      not \"fail\")",
-                    self.describe(write)
+                    self.describe_operation(write)
                 );
                 return Some(("a failed write took effect", details, related));
             }
@@ -146,60 +156,62 @@ impl Explainer<'_> {
                 }
                 None => "which no client wrote",
             };
-            let details = format!("{read_phrase}, {why}{}", hint(&read.output));
+            let details = format!("{read_phrase}, {why}{}", missing_key_hint(&read.output));
             return Some(("a read returned an unwritten value", details, related));
         }
         let (write, newer) = newer?;
         if !sources.iter().all(|(_, source)| source.precedes(newer)) {
             return None;
         }
-        let details = format!("{} was acknowledged before {read_phrase}", self.describe(write));
+        let details =
+            format!("{} was acknowledged before {read_phrase}", self.describe_operation(write));
         let related = [write].into_iter().chain(sources.last().map(|(index, _)| *index)).collect();
-        Some((STALE_READ, details, related))
+        Some((STALE_READ_LABEL, details, related))
     }
 
     /// Combines `text` with the operations involved. If `numbered` is set, each operation is
     /// prefixed with its `:index`.
-    pub(super) fn explanation(
+    pub(super) fn build_explanation(
         &self,
         text: String,
         blamed: usize,
         related: &[usize],
         numbered: bool,
-    ) -> Explanation {
+    ) -> ViolationExplanation {
         let operations = &self.prepared.operations;
-        let first_excuse = operations.len() - self.prepared.excused;
+        let first_excuse = operations.len() - self.prepared.synthetic_write_count;
         let mut involved: Vec<usize> =
             related.iter().copied().filter(|op| *op < first_excuse).collect();
         involved.push(blamed);
         involved.sort_by_key(|op| (operations[*op].invoked, *op));
         involved.dedup();
-        let mut hosts = vec![self.host(blamed)];
-        for host in involved.iter().map(|op| self.host(*op)) {
+        let mut hosts = vec![self.host_of_operation(blamed)];
+        for host in involved.iter().map(|op| self.host_of_operation(*op)) {
             if !hosts.contains(&host) {
                 hosts.push(host);
             }
         }
         let show = |index: &usize| {
             let operation = &operations[*index];
-            let mut shown = evidence::Operation::default();
-            shown.host = (self.host_name)(self.host(*index));
+            let mut shown = evidence::ViolationOperation::default();
+            shown.host = (self.host_name)(self.host_of_operation(*index));
             shown.invoked_ns = operation.invoked.at_ns;
             shown.completed_ns = operation.completed.map(|instant| instant.at_ns);
-            shown.text = operation.request.describe_result(operation.kind, &operation.output);
-            let position = self.prepared.entries.iter().position(|(op, _)| op == index);
+            shown.text = operation.request.describe_result(operation.outcome, &operation.output);
+            let position = self.prepared.events.iter().position(|(op, _)| op == index);
             if let Some(position) = position.filter(|_| numbered) {
                 shown.text = format!("{position}: {}", shown.text);
             }
             shown.blamed = *index == blamed;
-            shown.is_final = self.history.runs[operation.run].is_final;
+            shown.is_final =
+                self.history.client_runs[operation.client_run_index].is_read_back_phase;
             shown
         };
-        Explanation { text, hosts, operations: involved.iter().map(show).collect() }
+        ViolationExplanation { text, hosts, operations: involved.iter().map(show).collect() }
     }
 }
 
 /// Returns advice if `value` probably stands for a missing key, and an empty string otherwise.
-pub(super) fn hint(value: &Datum) -> &'static str {
+pub(super) fn missing_key_hint(value: &Datum) -> &'static str {
     if looks_like_null(value) { " (if the key is missing, the client must print null)" } else { "" }
 }

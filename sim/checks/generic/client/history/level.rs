@@ -4,29 +4,31 @@ use judge::recorded::Consistency;
 
 /// The property that a history must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Level {
+pub(crate) enum HistoryLevel {
     /// The final reads reflect every acknowledged write.
     Durable,
     /// Linearizability, or strict serializability for transactions.
     Linearizable,
     /// The level in `check.consistency`, or the model's default if that is not set.
-    Configured(Option<Consistency>),
+    FromScenario(Option<Consistency>),
 }
 
-impl Level {
+impl HistoryLevel {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Level::Durable => "durable",
-            Level::Linearizable => "linearizable",
-            Level::Configured(consistency) => consistency.map_or("valid", Consistency::word),
+            HistoryLevel::Durable => "durable",
+            HistoryLevel::Linearizable => "linearizable",
+            HistoryLevel::FromScenario(consistency) => {
+                consistency.map_or("valid", Consistency::as_str)
+            }
         }
     }
 
     pub(super) fn consistency(self) -> Option<Consistency> {
         match self {
-            Level::Durable => Some(Consistency::Durable),
-            Level::Linearizable => Some(Consistency::Linearizable),
-            Level::Configured(consistency) => consistency,
+            HistoryLevel::Durable => Some(Consistency::Durable),
+            HistoryLevel::Linearizable => Some(Consistency::Linearizable),
+            HistoryLevel::FromScenario(consistency) => consistency,
         }
     }
 }

@@ -10,6 +10,6 @@ mod record;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use check::{ByClientKind, HistoryCheck};
-pub(crate) use level::Level;
+pub(crate) use check::{ClientKindDispatch, HistoryCheck};
+pub(crate) use level::HistoryLevel;
 pub(crate) use record::ClientHistory;

@@ -10,26 +10,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use judge::Datum;
-use judge::recorded::{Entry, Kind};
+use judge::recorded::{JepsenEvent, JepsenEventType};
 use programs::Request;
 use seed::Time;
 
-use super::record::{ClientHistory, Instant, Operation};
+use super::record::{ClientHistory, HistoryPosition, RecordedOperation};
 
 /// A history that is ready for `judge`.
-pub(super) struct Prepared {
+pub(super) struct PreparedHistory {
     /// The operations to check, followed by the synthetic writes that excuse unreported values.
-    pub operations: Vec<Operation>,
+    pub operations: Vec<RecordedOperation>,
     /// The events in order, each with the index of its operation. An event's `:index` is its position.
-    pub entries: Vec<(usize, Entry)>,
+    pub events: Vec<(usize, JepsenEvent)>,
     /// The number of synthetic writes at the end of `operations`.
-    pub excused: usize,
+    pub synthetic_write_count: usize,
     /// The first read of an unreported value that earlier failed client runs do not account for.
-    pub unexcused: Option<usize>,
+    pub first_unexcused_read: Option<usize>,
 }
 
 /// Returns the value that a write, compare-and-set or delete stores in its key.
-pub(super) fn written(request: &Request) -> Option<&Datum> {
+pub(super) fn written_value(request: &Request) -> Option<&Datum> {
     match (request.f.as_str(), &request.input) {
         ("write" | "put", value) => Some(value),
         ("delete", _) => Some(&Datum::Absent),
@@ -40,10 +40,10 @@ pub(super) fn written(request: &Request) -> Option<&Datum> {
 
 /// Returns the value that an operation found in its key: a read's result, or a successful cas's
 /// expected value.
-pub(super) fn observed(operation: &Operation) -> Option<&Datum> {
-    match (&operation.request.input, operation.kind) {
-        (_, Kind::Ok) if is_register_read(&operation.request) => Some(&operation.output),
-        (Datum::List(pair), Kind::Ok)
+pub(super) fn observed_value(operation: &RecordedOperation) -> Option<&Datum> {
+    match (&operation.request.input, operation.outcome) {
+        (_, JepsenEventType::Ok) if is_register_read(&operation.request) => Some(&operation.output),
+        (Datum::List(pair), JepsenEventType::Ok)
             if operation.request.f == "cas" && may_have_written(operation) =>
         {
             pair.first()
@@ -53,9 +53,10 @@ pub(super) fn observed(operation: &Operation) -> Option<&Datum> {
 }
 
 /// Whether the operation is a write, delete or cas that may have changed its key.
-pub(super) fn may_have_written(operation: &Operation) -> bool {
-    let has_failed = operation.kind == Kind::Fail || operation.output == Datum::Bool(false);
-    written(&operation.request).is_some() && !has_failed
+pub(super) fn may_have_written(operation: &RecordedOperation) -> bool {
+    let has_failed =
+        operation.outcome == JepsenEventType::Fail || operation.output == Datum::Bool(false);
+    written_value(&operation.request).is_some() && !has_failed
 }
 
 /// Whether `value` is a string that clients commonly print by mistake for a missing key.
@@ -69,25 +70,34 @@ pub(super) fn is_register_read(request: &Request) -> bool {
 }
 
 /// Whether every operation reads or writes one register.
-pub(super) fn are_registers(operations: &[Operation]) -> bool {
-    operations.iter().all(|op| is_register_read(&op.request) || written(&op.request).is_some())
+pub(super) fn are_all_register_ops(operations: &[RecordedOperation]) -> bool {
+    operations
+        .iter()
+        .all(|op| is_register_read(&op.request) || written_value(&op.request).is_some())
 }
 
 impl ClientHistory {
     /// Returns the history as it is checked: one EDN map per event, with the event's time.
-    pub(crate) fn edn(&self) -> Vec<(Time, String)> {
-        let entries = self.prepare(false).entries;
-        entries.iter().map(|(_, entry)| (entry.time_ns.unwrap_or_default(), entry.edn())).collect()
+    pub(crate) fn to_edn_lines(&self) -> Vec<(Time, String)> {
+        let entries = self.prepare_for_judge(false).events;
+        entries
+            .iter()
+            .map(|(_, entry)| (entry.time_ns.unwrap_or_default(), entry.to_edn()))
+            .collect()
     }
 
     /// Builds the history for `judge`. With `for_durability`, it also omits final reads that follow
     /// a final write, because they do not show what survived the final fault.
-    pub(super) fn prepare(&self, for_durability: bool) -> Prepared {
+    pub(super) fn prepare_for_judge(&self, for_durability: bool) -> PreparedHistory {
         let operations = self.operations.clone();
-        let mut prepared =
-            Prepared { operations, entries: Vec::new(), excused: 0, unexcused: None };
-        if are_registers(&self.operations) {
-            let writes = self.operations.iter().filter(|op| written(&op.request).is_some());
+        let mut prepared = PreparedHistory {
+            operations,
+            events: Vec::new(),
+            synthetic_write_count: 0,
+            first_unexcused_read: None,
+        };
+        if are_all_register_ops(&self.operations) {
+            let writes = self.operations.iter().filter(|op| written_value(&op.request).is_some());
             let keys: BTreeSet<_> = writes.map(|op| &op.request.key).collect();
             prepared
                 .operations
@@ -95,20 +105,20 @@ impl ClientHistory {
             if for_durability {
                 self.drop_reads_of_rewritten_keys(&mut prepared.operations);
             }
-            if self.operations.iter().any(|op| op.is_backdated) {
-                self.excuse_unreported_values(&mut prepared);
+            if self.operations.iter().any(|op| op.is_invoke_backdated) {
+                self.add_synthetic_writes(&mut prepared);
             }
         }
-        prepared.entries = self.entries(&prepared.operations);
+        prepared.events = self.build_events(&prepared.operations);
         prepared
     }
 
-    fn drop_reads_of_rewritten_keys(&self, operations: &mut Vec<Operation>) {
-        let mut rewritten: BTreeMap<&Option<Datum>, Instant> = BTreeMap::new();
-        for write in
-            self.operations.iter().filter(|op| self.runs[op.run].is_final && may_have_written(op))
-        {
-            let at = write.completed.filter(|_| write.is_backdated).unwrap_or(write.invoked);
+    fn drop_reads_of_rewritten_keys(&self, operations: &mut Vec<RecordedOperation>) {
+        let mut rewritten: BTreeMap<&Option<Datum>, HistoryPosition> = BTreeMap::new();
+        for write in self.operations.iter().filter(|op| {
+            self.client_runs[op.client_run_index].is_read_back_phase && may_have_written(op)
+        }) {
+            let at = write.completed.filter(|_| write.is_invoke_backdated).unwrap_or(write.invoked);
             rewritten.entry(&write.request.key).or_insert(at);
         }
         operations.retain(|op| {
@@ -119,27 +129,30 @@ impl ClientHistory {
 
     /// Returns the index and start of each client run that failed or was killed during the load
     /// phase.
-    fn failed_runs(&self) -> Vec<(usize, Instant)> {
+    fn failed_runs(&self) -> Vec<(usize, HistoryPosition)> {
         let failed = self
-            .runs
+            .client_runs
             .iter()
             .enumerate()
-            .filter(|(_, run)| !run.is_final && run.exit_code != Some(0));
+            .filter(|(_, run)| !run.is_read_back_phase && run.exit_code != Some(0));
         failed.map(|(index, run)| (index, run.started)).collect()
     }
 
     /// Whether an unreported write from a failed client run could explain the operation's result
     /// without showing up as an unknown value. That is possible if the key's values repeat, the key
     /// may have been deleted, or a cas did not swap.
-    pub(super) fn may_reflect_unreported_write(&self, operation: &Operation) -> bool {
-        let is_earlier =
-            |(run, at): &(usize, Instant)| *run != operation.run && Some(*at) < operation.completed;
-        if !operation.is_backdated || !self.failed_runs().iter().any(is_earlier) {
+    pub(super) fn may_reflect_unreported_write(&self, operation: &RecordedOperation) -> bool {
+        let is_earlier = |(run, at): &(usize, HistoryPosition)| {
+            *run != operation.client_run_index && Some(*at) < operation.completed
+        };
+        if !operation.is_invoke_backdated || !self.failed_runs().iter().any(is_earlier) {
             return false;
         }
-        let writes =
-            self.operations.iter().filter_map(|op| Some((&op.request.key, written(&op.request)?)));
-        match observed(operation) {
+        let writes = self
+            .operations
+            .iter()
+            .filter_map(|op| Some((&op.request.key, written_value(&op.request)?)));
+        match observed_value(operation) {
             None => operation.request.f == "cas",
             Some(Datum::Absent) => writes.into_iter().any(|(_, value)| *value == Datum::Absent),
             Some(found) => {
@@ -153,7 +166,7 @@ impl ClientHistory {
         }
     }
 
-    fn excuse_unreported_values(&self, prepared: &mut Prepared) {
+    fn add_synthetic_writes(&self, prepared: &mut PreparedHistory) {
         let failed_runs = self.failed_runs();
         let mut excuses = Vec::new();
         for (read, value) in unreported_values(&prepared.operations) {
@@ -163,36 +176,36 @@ impl ClientHistory {
                 continue;
             }
             if excuses.len() >= available || looks_like_null(value) {
-                prepared.unexcused.get_or_insert(read);
+                prepared.first_unexcused_read.get_or_insert(read);
             }
             // It is unknown which run wrote which value, so every synthetic write starts with the
             // earliest failed run.
-            let (run, invoked) = failed_runs[0];
+            let (client_run_index, invoked) = failed_runs[0];
             let key = operation.request.key.clone();
             let mut request = Request::new("write", key, value.clone());
             request.process = format!("excuse {}", excuses.len());
-            excuses.push(Operation {
-                run,
+            excuses.push(RecordedOperation {
+                client_run_index,
                 request: Arc::new(request),
-                kind: Kind::Info,
+                outcome: JepsenEventType::Info,
                 output: Datum::Absent,
                 invoked,
                 completed: None,
-                is_backdated: false,
+                is_invoke_backdated: false,
             });
         }
-        prepared.excused = excuses.len();
+        prepared.synthetic_write_count = excuses.len();
         prepared.operations.extend(excuses);
     }
 
-    fn entries(&self, operations: &[Operation]) -> Vec<(usize, Entry)> {
-        let mut events: Vec<(Instant, bool, usize)> = Vec::new();
+    fn build_events(&self, operations: &[RecordedOperation]) -> Vec<(usize, JepsenEvent)> {
+        let mut events: Vec<(HistoryPosition, bool, usize)> = Vec::new();
         for (index, operation) in operations.iter().enumerate() {
             events.push((operation.invoked, false, index));
             events.extend(operation.completed.map(|completed| (completed, true, index)));
         }
         events.sort_unstable();
-        let processes = processes(operations);
+        let processes = assign_process_numbers(operations);
         // The `:index` of the latest acknowledged operation of each chain. A chain's operations are all
         // invoked at the start of their run, and the sort keeps them in the order in which they were printed.
         let mut chain_ends = BTreeMap::new();
@@ -200,20 +213,23 @@ impl ClientHistory {
         for (position, (instant, is_completion, index)) in (0..).zip(events) {
             let operation = &operations[index];
             let request = &operation.request;
-            let kind = if is_completion { operation.kind } else { Kind::Invoke };
-            let mut entry = Entry::new(kind, &request.f);
+            let kind = if is_completion { operation.outcome } else { JepsenEventType::Invoke };
+            let mut entry = JepsenEvent::new(kind, &request.f);
             entry.process = Some(processes[index].to_string());
             entry.key.clone_from(&request.key);
             let has_result = request.is_read() || operation.output != Datum::Absent;
-            let value =
-                if kind == Kind::Ok && has_result { &operation.output } else { &request.input };
+            let value = if kind == JepsenEventType::Ok && has_result {
+                &operation.output
+            } else {
+                &request.input
+            };
             entry.value = value.clone();
             entry.index = Some(position);
             entry.time_ns = Some(instant.at_ns);
-            entry.is_final = self.runs[operation.run].is_final;
-            if let Some(chain) = operation.chain().filter(|_| !is_completion) {
-                entry.after = chain_ends.get(&chain).copied();
-                if operation.kind == Kind::Ok {
+            entry.is_final = self.client_runs[operation.client_run_index].is_read_back_phase;
+            if let Some(chain) = operation.ordering_chain().filter(|_| !is_completion) {
+                entry.after_index = chain_ends.get(&chain).copied();
+                if operation.outcome == JepsenEventType::Ok {
                     chain_ends.insert(chain, position);
                 }
             }
@@ -225,12 +241,15 @@ impl ClientHistory {
 
 /// Returns each value that was observed in a key without any client reporting a write of it, with
 /// the first operation that observed it, in order of completion.
-fn unreported_values(operations: &[Operation]) -> Vec<(usize, &Datum)> {
+fn unreported_values(operations: &[RecordedOperation]) -> Vec<(usize, &Datum)> {
     let writes = operations.iter().filter(|op| may_have_written(op));
     let mut known: BTreeSet<_> =
-        writes.filter_map(|op| Some((&op.request.key, written(&op.request)?))).collect();
-    let mut found: Vec<_> =
-        operations.iter().enumerate().filter_map(|(i, op)| Some((i, observed(op)?))).collect();
+        writes.filter_map(|op| Some((&op.request.key, written_value(&op.request)?))).collect();
+    let mut found: Vec<_> = operations
+        .iter()
+        .enumerate()
+        .filter_map(|(i, op)| Some((i, observed_value(op)?)))
+        .collect();
     found.sort_by_key(|(read, _)| operations[*read].completed);
     found.retain(|(read, value)| {
         **value != Datum::Absent && known.insert((&operations[*read].request.key, value))
@@ -240,16 +259,16 @@ fn unreported_values(operations: &[Operation]) -> Vec<(usize, &Datum)> {
 
 /// Assigns a Jepsen process number to each operation. A process has one operation at a time and
 /// none after an `info`. The process names that clients print are unique only within a client run.
-fn processes(operations: &[Operation]) -> Vec<usize> {
+fn assign_process_numbers(operations: &[RecordedOperation]) -> Vec<usize> {
     let mut live: BTreeMap<(usize, &str), usize> = BTreeMap::new();
     let mut count = 0;
     let mut numbers = Vec::with_capacity(operations.len());
     for operation in operations {
-        let name = (operation.run, operation.request.process.as_str());
-        let known = if operation.is_backdated { None } else { live.remove(&name) };
+        let name = (operation.client_run_index, operation.request.process.as_str());
+        let known = if operation.is_invoke_backdated { None } else { live.remove(&name) };
         let number = known.unwrap_or(count);
         count = count.max(number + 1);
-        if !operation.is_backdated && operation.kind != Kind::Info {
+        if !operation.is_invoke_backdated && operation.outcome != JepsenEventType::Info {
             live.insert(name, number);
         }
         numbers.push(number);

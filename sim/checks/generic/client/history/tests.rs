@@ -5,74 +5,94 @@
 use std::sync::Arc;
 
 use judge::Datum;
-use judge::recorded::{Consistency, Dialect, Kind, Options, Recording};
+use judge::recorded::{Consistency, Dialect, JepsenEventType, Options, Recording};
 use programs::{HistoryEvent, Request};
 use proptest::prelude::*;
 use seed::check::Conclusion;
-use seed::evidence::MistakeKind;
+use seed::evidence::TestMistakeKind;
 
 use super::check::HistoryCheck;
-use super::level::Level;
+use super::level::HistoryLevel;
 
 /// A sequence of (host, client event) pairs, one millisecond apart.
 #[derive(Default)]
-struct Script(Vec<(usize, HistoryEvent)>);
+struct HistoryScript(Vec<(usize, HistoryEvent)>);
 
-fn request(f: &str, input: Datum) -> Arc<Request> {
+fn request_on_test_key(f: &str, input: Datum) -> Arc<Request> {
     Arc::new(Request::new(f, Some(Datum::Text("k".into())), input))
 }
 
-fn datum(value: Option<i64>) -> Datum {
+fn int_or_absent(value: Option<i64>) -> Datum {
     value.map_or(Datum::Absent, Datum::Int)
 }
 
-impl Script {
-    fn event(&mut self, host: usize, event: HistoryEvent) -> &mut Script {
+impl HistoryScript {
+    fn push_event(&mut self, host: usize, event: HistoryEvent) -> &mut HistoryScript {
         self.0.push((host, event));
         self
     }
 
-    fn start(&mut self, host: usize) -> &mut Script {
-        self.event(host, HistoryEvent::RunStarted { is_final: false })
+    fn start_client_run(&mut self, host: usize) -> &mut HistoryScript {
+        self.push_event(host, HistoryEvent::RunStarted { is_final: false })
     }
 
-    fn exit(&mut self, host: usize, code: i32) -> &mut Script {
-        self.event(host, HistoryEvent::RunExited { code })
+    fn exit_client_run(&mut self, host: usize, code: i32) -> &mut HistoryScript {
+        self.push_event(host, HistoryEvent::RunExited { code })
     }
 
-    fn wrote(&mut self, host: usize, value: i64) -> &mut Script {
-        let request = request("write", Datum::Int(value));
-        self.event(host, HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Absent })
+    fn report_write(&mut self, host: usize, value: i64) -> &mut HistoryScript {
+        let request = request_on_test_key("write", Datum::Int(value));
+        self.push_event(
+            host,
+            HistoryEvent::Reported { request, kind: JepsenEventType::Ok, output: Datum::Absent },
+        )
     }
 
-    fn read(&mut self, host: usize, value: Option<i64>) -> &mut Script {
-        let request = request("read", Datum::Absent);
-        self.event(host, HistoryEvent::Reported { request, kind: Kind::Ok, output: datum(value) })
+    fn report_read(&mut self, host: usize, value: Option<i64>) -> &mut HistoryScript {
+        let request = request_on_test_key("read", Datum::Absent);
+        self.push_event(
+            host,
+            HistoryEvent::Reported {
+                request,
+                kind: JepsenEventType::Ok,
+                output: int_or_absent(value),
+            },
+        )
     }
 
-    fn invoke(&mut self, host: usize, f: &str, input: Option<i64>) -> &mut Script {
-        self.event(host, HistoryEvent::Invoked { id: 0, request: request(f, datum(input)) })
+    fn invoke(&mut self, host: usize, f: &str, input: Option<i64>) -> &mut HistoryScript {
+        self.push_event(
+            host,
+            HistoryEvent::Invoked { id: 0, request: request_on_test_key(f, int_or_absent(input)) },
+        )
     }
 
-    fn complete(&mut self, host: usize, kind: Kind, output: Datum) -> &mut Script {
-        let request = request("", Datum::Absent);
-        self.event(host, HistoryEvent::Completed { id: 0, request, kind, output })
+    fn complete(
+        &mut self,
+        host: usize,
+        kind: JepsenEventType,
+        output: Datum,
+    ) -> &mut HistoryScript {
+        let request = request_on_test_key("", Datum::Absent);
+        self.push_event(host, HistoryEvent::Completed { id: 0, request, kind, output })
     }
 
-    fn read_back(&mut self, value: Option<i64>) -> &mut Script {
-        self.event(1, HistoryEvent::RunStarted { is_final: true }).read(1, value).exit(1, 0)
+    fn read_back(&mut self, value: Option<i64>) -> &mut HistoryScript {
+        self.push_event(1, HistoryEvent::RunStarted { is_final: true })
+            .report_read(1, value)
+            .exit_client_run(1, 0)
     }
 
-    fn check(&self, level: Level) -> (Conclusion, HistoryCheck) {
+    fn check(&self, level: HistoryLevel) -> (Conclusion, HistoryCheck) {
         let mut check = HistoryCheck::new(level);
         for (ms, (host, event)) in (1..).zip(&self.0) {
             check.history.record(*host, ms * 1_000_000, event);
         }
-        (check.judge(&|host| format!("c{host}"), false), check)
+        (check.check_history(&|host| format!("c{host}"), false), check)
     }
 
     /// Returns "holds", the violation text, or the reason why the history is undecided.
-    fn verdict(&self, level: Level) -> String {
+    fn verdict_text(&self, level: HistoryLevel) -> String {
         match self.check(level).0 {
             Conclusion::Holds => "holds".to_string(),
             Conclusion::Violated(finding) => finding.text,
@@ -83,14 +103,20 @@ impl Script {
 
 #[test]
 fn lost_write_is_reported_with_key_value_host_and_time() {
-    let mut script = Script::default();
-    script.start(1).wrote(1, 1).wrote(1, 2).wrote(1, 3).exit(1, 0).read_back(Some(1));
+    let mut script = HistoryScript::default();
+    script
+        .start_client_run(1)
+        .report_write(1, 1)
+        .report_write(1, 2)
+        .report_write(1, 3)
+        .exit_client_run(1, 0)
+        .read_back(Some(1));
     assert_eq!(
-        script.verdict(Level::Durable),
+        script.verdict_text(HistoryLevel::Durable),
         "acknowledged writes lost: 2 of 3; c1's write \"k\" = 3 at 0.004 s was acknowledged before \
          c1's read \"k\" -> 1 at 0.007 s"
     );
-    let operations = script.check(Level::Durable).1.evidence.operations;
+    let operations = script.check(HistoryLevel::Durable).1.evidence.violation_operations;
     let shown: Vec<_> = operations.iter().map(|op| (op.text.as_str(), op.blamed)).collect();
     let expected =
         [("write \"k\" = 1", false), ("write \"k\" = 3", false), ("read \"k\" -> 1", true)];
@@ -99,54 +125,66 @@ fn lost_write_is_reported_with_key_value_host_and_time() {
 
 #[test]
 fn output_is_ordered_within_a_client_but_not_across_clients() {
-    let mut own = Script::default();
-    own.start(1).wrote(1, 1).wrote(1, 2).read(1, Some(1));
-    assert!(own.verdict(Level::Linearizable).starts_with("stale read; c1's write \"k\" = 2"));
+    let mut own = HistoryScript::default();
+    own.start_client_run(1).report_write(1, 1).report_write(1, 2).report_read(1, Some(1));
+    assert!(
+        own.verdict_text(HistoryLevel::Linearizable)
+            .starts_with("stale read; c1's write \"k\" = 2")
+    );
 
-    let mut buffered = Script::default();
+    let mut buffered = HistoryScript::default();
     buffered
-        .start(1)
-        .start(2)
-        .wrote(1, 1)
-        .wrote(1, 2)
-        .read(2, None)
-        .read(2, Some(1))
-        .read(2, Some(2));
-    assert_eq!(buffered.verdict(Level::Linearizable), "holds");
+        .start_client_run(1)
+        .start_client_run(2)
+        .report_write(1, 1)
+        .report_write(1, 2)
+        .report_read(2, None)
+        .report_read(2, Some(1))
+        .report_read(2, Some(2));
+    assert_eq!(buffered.verdict_text(HistoryLevel::Linearizable), "holds");
 
-    let mut later_run = Script::default();
-    later_run.start(1).wrote(1, 1).wrote(1, 2).start(2).read(2, Some(1));
-    assert!(later_run.verdict(Level::Linearizable).starts_with("stale read"));
+    let mut later_run = HistoryScript::default();
+    later_run
+        .start_client_run(1)
+        .report_write(1, 1)
+        .report_write(1, 2)
+        .start_client_run(2)
+        .report_read(2, Some(1));
+    assert!(later_run.verdict_text(HistoryLevel::Linearizable).starts_with("stale read"));
 }
 
 #[test]
 fn either_of_two_concurrent_writers_may_be_last() {
     for last in [1, 2] {
-        let mut script = Script::default();
+        let mut script = HistoryScript::default();
         script
-            .start(1)
-            .start(2)
-            .wrote(1, 1)
-            .wrote(2, 2)
-            .exit(1, 0)
-            .exit(2, 0)
+            .start_client_run(1)
+            .start_client_run(2)
+            .report_write(1, 1)
+            .report_write(2, 2)
+            .exit_client_run(1, 0)
+            .exit_client_run(2, 0)
             .read_back(Some(last));
-        assert_eq!(script.verdict(Level::Durable), "holds");
+        assert_eq!(script.verdict_text(HistoryLevel::Durable), "holds");
     }
 }
 
 #[test]
 fn each_failed_run_excuses_one_unreported_value() {
     let verdict = |exit_code: i32, values: &[i64]| {
-        let mut script = Script::default();
-        script.start(1).wrote(1, 1).exit(1, exit_code).start(2);
+        let mut script = HistoryScript::default();
+        script
+            .start_client_run(1)
+            .report_write(1, 1)
+            .exit_client_run(1, exit_code)
+            .start_client_run(2);
         for value in values {
-            script.read(2, Some(*value));
+            script.report_read(2, Some(*value));
         }
-        script.exit(2, 0);
+        script.exit_client_run(2, 0);
         (
-            script.verdict(Level::Linearizable),
-            script.check(Level::Linearizable).1.evidence.counts.len(),
+            script.verdict_text(HistoryLevel::Linearizable),
+            script.check(HistoryLevel::Linearizable).1.evidence.checked_counts.len(),
         )
     };
     assert!(verdict(0, &[7]).0.starts_with("a read returned an unwritten value"));
@@ -156,98 +194,158 @@ fn each_failed_run_excuses_one_unreported_value() {
 
 #[test]
 fn failed_read_back_attempts_excuse_nothing() {
-    let mut script = Script::default();
-    script.start(1).wrote(1, 1).exit(1, 0);
-    script.event(1, HistoryEvent::RunStarted { is_final: true }).exit(1, 1).read_back(Some(7));
-    assert!(script.verdict(Level::Durable).starts_with("a read returned an unwritten value"));
+    let mut script = HistoryScript::default();
+    script.start_client_run(1).report_write(1, 1).exit_client_run(1, 0);
+    script
+        .push_event(1, HistoryEvent::RunStarted { is_final: true })
+        .exit_client_run(1, 1)
+        .read_back(Some(7));
+    assert!(
+        script
+            .verdict_text(HistoryLevel::Durable)
+            .starts_with("a read returned an unwritten value")
+    );
 }
 
 #[test]
 fn empty_string_for_missing_key_is_never_excused() {
-    let mut script = Script::default();
-    script.start(1).wrote(1, 1).exit(1, 1).event(1, HistoryEvent::RunStarted { is_final: true });
-    let request = request("read", Datum::Absent);
-    script.event(
+    let mut script = HistoryScript::default();
+    script
+        .start_client_run(1)
+        .report_write(1, 1)
+        .exit_client_run(1, 1)
+        .push_event(1, HistoryEvent::RunStarted { is_final: true });
+    let request = request_on_test_key("read", Datum::Absent);
+    script.push_event(
         1,
-        HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Text(String::new()) },
+        HistoryEvent::Reported {
+            request,
+            kind: JepsenEventType::Ok,
+            output: Datum::Text(String::new()),
+        },
     );
-    let verdict = script.verdict(Level::Durable);
+    let verdict = script.verdict_text(HistoryLevel::Durable);
     assert!(verdict.starts_with("unknown") && verdict.contains("must print null"), "{verdict}");
 }
 
 #[test]
 fn killed_run_may_have_rewritten_a_value() {
     for (exit_code, expected) in [(0, "acknowledged writes lost"), (1, "unknown")] {
-        let mut script = Script::default();
-        script.start(1).wrote(1, 0).wrote(1, 1).wrote(1, 0).exit(1, exit_code).read_back(Some(1));
-        assert!(script.verdict(Level::Durable).starts_with(expected), "{exit_code}");
+        let mut script = HistoryScript::default();
+        script
+            .start_client_run(1)
+            .report_write(1, 0)
+            .report_write(1, 1)
+            .report_write(1, 0)
+            .exit_client_run(1, exit_code)
+            .read_back(Some(1));
+        assert!(script.verdict_text(HistoryLevel::Durable).starts_with(expected), "{exit_code}");
     }
 }
 
 #[test]
 fn cas_may_be_first_to_observe_unreported_value() {
-    let mut script = Script::default();
-    script.start(1).wrote(1, 1).exit(1, 1).start(1);
-    let request = request("cas", Datum::List(vec![Datum::Int(2), Datum::Int(3)]));
-    script.event(1, HistoryEvent::Reported { request, kind: Kind::Ok, output: Datum::Bool(true) });
-    assert_eq!(script.verdict(Level::Linearizable), "holds");
+    let mut script = HistoryScript::default();
+    script.start_client_run(1).report_write(1, 1).exit_client_run(1, 1).start_client_run(1);
+    let request = request_on_test_key("cas", Datum::List(vec![Datum::Int(2), Datum::Int(3)]));
+    script.push_event(
+        1,
+        HistoryEvent::Reported { request, kind: JepsenEventType::Ok, output: Datum::Bool(true) },
+    );
+    assert_eq!(script.verdict_text(HistoryLevel::Linearizable), "holds");
 }
 
 #[test]
 fn client_that_prints_invocations_is_not_excused() {
-    let mut script = Script::default();
-    script.start(1).invoke(1, "write", Some(1)).complete(1, Kind::Ok, Datum::Absent).exit(1, 1);
-    script.start(1).invoke(1, "read", None).complete(1, Kind::Ok, Datum::Int(7));
-    assert!(script.verdict(Level::Linearizable).starts_with("a read returned an unwritten value"));
+    let mut script = HistoryScript::default();
+    script
+        .start_client_run(1)
+        .invoke(1, "write", Some(1))
+        .complete(1, JepsenEventType::Ok, Datum::Absent)
+        .exit_client_run(1, 1);
+    script.start_client_run(1).invoke(1, "read", None).complete(
+        1,
+        JepsenEventType::Ok,
+        Datum::Int(7),
+    );
+    assert!(
+        script
+            .verdict_text(HistoryLevel::Linearizable)
+            .starts_with("a read returned an unwritten value")
+    );
 }
 
 #[test]
 fn operation_open_at_client_death_may_take_effect() {
-    for (kind, expected) in [(None, "holds"), (Some(Kind::Fail), "a failed write took effect")] {
-        let mut script = Script::default();
-        script.start(1).invoke(1, "write", Some(1));
+    for (kind, expected) in
+        [(None, "holds"), (Some(JepsenEventType::Fail), "a failed write took effect")]
+    {
+        let mut script = HistoryScript::default();
+        script.start_client_run(1).invoke(1, "write", Some(1));
         kind.map(|kind| script.complete(1, kind, Datum::Absent));
-        script.start(1).invoke(1, "read", None).complete(1, Kind::Ok, Datum::Int(1));
-        assert!(script.verdict(Level::Linearizable).starts_with(expected), "{kind:?}");
+        script.start_client_run(1).invoke(1, "read", None).complete(
+            1,
+            JepsenEventType::Ok,
+            Datum::Int(1),
+        );
+        assert!(script.verdict_text(HistoryLevel::Linearizable).starts_with(expected), "{kind:?}");
     }
 }
 
 #[test]
 fn reads_of_unwritten_key_pass_vacuously() {
-    let mut script = Script::default();
-    script.start(1).read(1, Some(7)).read(1, Some(8)).exit(1, 0);
-    let (conclusion, check) = script.check(Level::Linearizable);
-    assert_eq!((conclusion, check.evidence.gaps.len()), (Conclusion::Holds, 1));
+    let mut script = HistoryScript::default();
+    script
+        .start_client_run(1)
+        .report_read(1, Some(7))
+        .report_read(1, Some(8))
+        .exit_client_run(1, 0);
+    let (conclusion, check) = script.check(HistoryLevel::Linearizable);
+    assert_eq!((conclusion, check.evidence.vacuity_reasons.len()), (Conclusion::Holds, 1));
 }
 
 #[test]
 fn write_that_is_never_read_back_is_a_mistake() {
-    let mut script = Script::default();
-    script.start(1).wrote(1, 1).exit(1, 0);
-    let mistake = script.check(Level::Durable).1.evidence.mistake.unwrap();
-    assert_eq!(mistake.kind, MistakeKind::NoReadBack);
+    let mut script = HistoryScript::default();
+    script.start_client_run(1).report_write(1, 1).exit_client_run(1, 0);
+    let mistake = script.check(HistoryLevel::Durable).1.evidence.test_mistake.unwrap();
+    assert_eq!(mistake.kind, TestMistakeKind::NoReadBack);
     assert!(mistake.text.contains("first c1's write \"k\" = 1"), "{}", mistake.text);
-    assert_eq!(script.read_back(Some(1)).check(Level::Durable).1.evidence.mistake, None);
+    assert_eq!(
+        script.read_back(Some(1)).check(HistoryLevel::Durable).1.evidence.test_mistake,
+        None
+    );
 }
 
 #[test]
 fn key_rewritten_before_read_back_does_not_count_as_read_back() {
-    let mut script = Script::default();
-    script.start(1).wrote(1, 1).exit(1, 0).event(1, HistoryEvent::RunStarted { is_final: true });
-    script.wrote(1, 2).read(1, Some(2));
-    let mistake = script.check(Level::Durable).1.evidence.mistake;
-    assert_eq!(mistake.map(|mistake| mistake.kind), Some(MistakeKind::NoReadBack));
+    let mut script = HistoryScript::default();
+    script
+        .start_client_run(1)
+        .report_write(1, 1)
+        .exit_client_run(1, 0)
+        .push_event(1, HistoryEvent::RunStarted { is_final: true });
+    script.report_write(1, 2).report_read(1, Some(2));
+    let mistake = script.check(HistoryLevel::Durable).1.evidence.test_mistake;
+    assert_eq!(mistake.map(|mistake| mistake.kind), Some(TestMistakeKind::NoReadBack));
 }
 
 #[test]
 fn verdict_depends_on_configured_consistency() {
-    let mut script = Script::default();
+    let mut script = HistoryScript::default();
     let elements = |items: &[i64]| Datum::List(items.iter().copied().map(Datum::Int).collect());
-    script.start(1).invoke(1, "add", Some(1)).complete(1, Kind::Ok, Datum::Absent);
-    script.invoke(1, "read", None).complete(1, Kind::Ok, elements(&[]));
-    script.invoke(1, "read", None).complete(1, Kind::Ok, elements(&[1]));
-    assert_eq!(script.verdict(Level::Configured(Some(Consistency::Eventual))), "holds");
-    let strict = script.verdict(Level::Configured(Some(Consistency::Linearizable)));
+    script.start_client_run(1).invoke(1, "add", Some(1)).complete(
+        1,
+        JepsenEventType::Ok,
+        Datum::Absent,
+    );
+    script.invoke(1, "read", None).complete(1, JepsenEventType::Ok, elements(&[]));
+    script.invoke(1, "read", None).complete(1, JepsenEventType::Ok, elements(&[1]));
+    assert_eq!(
+        script.verdict_text(HistoryLevel::FromScenario(Some(Consistency::Eventual))),
+        "holds"
+    );
+    let strict = script.verdict_text(HistoryLevel::FromScenario(Some(Consistency::Linearizable)));
     assert!(strict.starts_with("the set history is not linearizable (stale)"), "{strict}");
 }
 
@@ -258,16 +356,16 @@ proptest! {
     fn delayed_output_of_correct_register_is_not_a_violation(
         steps in prop::collection::vec((1usize..4, any::<bool>(), any::<bool>()), 1..60),
     ) {
-        let mut script = Script::default();
-        script.start(1).start(2).start(3).wrote(1, 0);
+        let mut script = HistoryScript::default();
+        script.start_client_run(1).start_client_run(2).start_client_run(3).report_write(1, 0);
         let mut register = 0;
-        let mut buffers: [Script; 4] = Default::default();
+        let mut buffers: [HistoryScript; 4] = Default::default();
         for (value, (host, writes, flushes)) in (1..).zip(steps) {
             if writes {
                 register = value;
-                buffers[host].wrote(host, value);
+                buffers[host].report_write(host, value);
             } else {
-                buffers[host].read(host, Some(register));
+                buffers[host].report_read(host, Some(register));
             }
             if flushes {
                 script.0.append(&mut buffers[host].0);
@@ -275,14 +373,14 @@ proptest! {
         }
         for (host, buffer) in buffers.iter_mut().enumerate().skip(1) {
             script.0.append(&mut buffer.0);
-            script.exit(host, 0);
+            script.exit_client_run(host, 0);
         }
         script.read_back(Some(register));
-        prop_assert_eq!(script.verdict(Level::Durable), "holds");
-        prop_assert_eq!(script.verdict(Level::Linearizable), "holds");
+        prop_assert_eq!(script.verdict_text(HistoryLevel::Durable), "holds");
+        prop_assert_eq!(script.verdict_text(HistoryLevel::Linearizable), "holds");
 
         let mut recording = Recording::new(Dialect::Edn);
-        for (_, line) in script.check(Level::Linearizable).1.history.edn() {
+        for (_, line) in script.check(HistoryLevel::Linearizable).1.history.to_edn_lines() {
             recording.line(&(line + "\n")).unwrap();
         }
         prop_assert_eq!(recording.judge(&Options::default()).unwrap().verdict, "linearizable");

@@ -20,24 +20,24 @@ use std::sync::{Arc, Mutex, Weak};
 
 use tokio_real::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::super::locked;
+use super::super::lock_ignoring_poison;
 
 /// A connection that a [`ConnLimiter`] tracks and can evict.
 pub(super) trait Evictable {
-    fn slot(&self) -> &ConnSlot;
+    fn limiter_slot(&self) -> &ConnSlot;
     /// Resets the connection.
     fn evict(&self);
 }
 
 pub(super) struct ConnLimiter<C> {
-    usage: Arc<Usage>,
-    unverified: Mutex<VecDeque<Weak<C>>>,
-    rejected: AtomicU64,
+    usage: Arc<LimiterUsage>,
+    eviction_candidates: Mutex<VecDeque<Weak<C>>>,
+    rejected_count: AtomicU64,
 }
 
 /// The bytes of an incomplete frame that a verified connection may buffer even if the shared limit
 /// is exceeded.
-const PER_CONN_ALLOWANCE: u64 = 64 << 10;
+const PER_CONN_BUFFER_ALLOWANCE: u64 = 64 << 10;
 
 /// Frames longer than this many bytes need a permit.
 const LARGE_FRAME_LEN: u64 = 4 << 20;
@@ -50,52 +50,53 @@ pub(super) type LargeFramePermit = OwnedSemaphorePermit;
 /// Limits on the total buffered bytes of incomplete frames.
 pub(super) struct BufferLimits {
     /// The limit for connections that have not yet sent a complete frame.
-    pub(super) unverified: u64,
+    pub(super) unverified_conn_bytes: u64,
     /// The limit for connections that have sent a complete frame.
-    pub(super) verified: u64,
+    pub(super) verified_conn_bytes: u64,
     /// The limit for large frames that hold a permit, or `None` if they need no permit.
-    pub(super) large_frames: Option<u64>,
+    pub(super) large_frame_bytes: Option<u64>,
 }
 
-struct Usage {
+struct LimiterUsage {
     max_connections: usize,
-    limits: BufferLimits,
-    permits: Option<Arc<Semaphore>>,
-    connections: AtomicUsize,
+    buffer_limits: BufferLimits,
+    large_frame_permits: Option<Arc<Semaphore>>,
+    conn_count: AtomicUsize,
     unverified_bytes: AtomicU64,
     verified_bytes: AtomicU64,
 }
 
 /// A connection's slot in a [`ConnLimiter`]. It is released by `release` or when dropped.
 pub(super) struct ConnSlot {
-    usage: Arc<Usage>,
-    unverified: AtomicBool,
-    buffered: AtomicU64,
-    released: AtomicBool,
+    usage: Arc<LimiterUsage>,
+    is_unverified: AtomicBool,
+    buffered_bytes: AtomicU64,
+    is_released: AtomicBool,
 }
 
-fn permits_for(bytes: u64) -> u32 {
+fn permits_for_bytes(bytes: u64) -> u32 {
     u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX)
 }
 
 impl<C: Evictable> ConnLimiter<C> {
-    pub(super) fn new(max_connections: usize, limits: BufferLimits) -> ConnLimiter<C> {
+    pub(super) fn new(max_connections: usize, buffer_limits: BufferLimits) -> ConnLimiter<C> {
         let unverified_bytes = AtomicU64::new(0);
         let verified_bytes = AtomicU64::new(0);
-        let connections = AtomicUsize::new(0);
-        let permits =
-            limits.large_frames.map(|bytes| Arc::new(Semaphore::new(permits_for(bytes) as usize)));
+        let conn_count = AtomicUsize::new(0);
+        let large_frame_permits = buffer_limits
+            .large_frame_bytes
+            .map(|bytes| Arc::new(Semaphore::new(permits_for_bytes(bytes) as usize)));
         ConnLimiter {
-            usage: Arc::new(Usage {
+            usage: Arc::new(LimiterUsage {
                 max_connections,
-                limits,
-                permits,
-                connections,
+                buffer_limits,
+                large_frame_permits,
+                conn_count,
                 unverified_bytes,
                 verified_bytes,
             }),
-            unverified: Mutex::default(),
-            rejected: AtomicU64::new(0),
+            eviction_candidates: Mutex::default(),
+            rejected_count: AtomicU64::new(0),
         }
     }
 
@@ -106,14 +107,14 @@ impl<C: Evictable> ConnLimiter<C> {
 
     /// Returns a slot for an incoming connection, evicting an unverified connection if necessary.
     pub(super) fn admit_incoming(&self) -> Option<ConnSlot> {
-        (!self.is_full() || self.evict_one()).then(|| self.allocate_slot(true))
+        (!self.is_full() || self.evict_oldest_unverified()).then(|| self.allocate_slot(true))
     }
 
     /// Records a newly admitted connection as a candidate for eviction.
     pub(super) fn track_unverified(&self, conn: &Arc<C>) {
-        let mut unverified = locked(&self.unverified);
+        let mut unverified = lock_ignoring_poison(&self.eviction_candidates);
         if unverified.len() >= 2 * self.usage.max_connections {
-            unverified.retain(|c| c.upgrade().is_some_and(|c| c.slot().is_unverified()));
+            unverified.retain(|c| c.upgrade().is_some_and(|c| c.limiter_slot().is_unverified()));
         }
         unverified.push_back(Arc::downgrade(conn));
     }
@@ -121,28 +122,30 @@ impl<C: Evictable> ConnLimiter<C> {
     /// Counts a rejected connection. Returns the total when it should be logged, which is at powers
     /// of two.
     pub(super) fn count_rejection(&self) -> Option<u64> {
-        let rejected = 1 + self.rejected.fetch_add(1, Ordering::Relaxed);
+        let rejected = 1 + self.rejected_count.fetch_add(1, Ordering::Relaxed);
         rejected.is_power_of_two().then_some(rejected)
     }
 
     fn is_full(&self) -> bool {
-        self.usage.connections.load(Ordering::Relaxed) >= self.usage.max_connections
+        self.usage.conn_count.load(Ordering::Relaxed) >= self.usage.max_connections
     }
 
     fn allocate_slot(&self, unverified: bool) -> ConnSlot {
-        self.usage.connections.fetch_add(1, Ordering::Relaxed);
+        self.usage.conn_count.fetch_add(1, Ordering::Relaxed);
         ConnSlot {
             usage: self.usage.clone(),
-            unverified: AtomicBool::new(unverified),
-            buffered: AtomicU64::new(0),
-            released: AtomicBool::new(false),
+            is_unverified: AtomicBool::new(unverified),
+            buffered_bytes: AtomicU64::new(0),
+            is_released: AtomicBool::new(false),
         }
     }
 
-    fn evict_one(&self) -> bool {
+    fn evict_oldest_unverified(&self) -> bool {
         loop {
-            let Some(oldest) = locked(&self.unverified).pop_front() else { return false };
-            let oldest = oldest.upgrade().filter(|conn| conn.slot().is_unverified());
+            let Some(oldest) = lock_ignoring_poison(&self.eviction_candidates).pop_front() else {
+                return false;
+            };
+            let oldest = oldest.upgrade().filter(|conn| conn.limiter_slot().is_unverified());
             if let Some(conn) = oldest {
                 conn.evict();
                 return true;
@@ -153,62 +156,63 @@ impl<C: Evictable> ConnLimiter<C> {
 
 impl ConnSlot {
     fn is_unverified(&self) -> bool {
-        self.unverified.load(Ordering::Relaxed) && !self.released.load(Ordering::Relaxed)
+        self.is_unverified.load(Ordering::Relaxed) && !self.is_released.load(Ordering::Relaxed)
     }
 
     /// Records that a complete frame has arrived, which verifies the connection and releases its
     /// buffered bytes.
     pub(super) fn on_complete_frame(&self) {
-        self.release_bytes();
-        self.unverified.store(false, Ordering::Relaxed);
+        self.release_buffered_bytes();
+        self.is_unverified.store(false, Ordering::Relaxed);
     }
 
     /// Accounts for more bytes of an incomplete frame. Returns false if that exceeds the limit.
-    pub(super) fn add_buffered(&self, bytes: usize) -> bool {
+    pub(super) fn charge_buffered_bytes(&self, bytes: usize) -> bool {
         let bytes = bytes as u64;
         let (sum, limit) = self.shared_budget();
-        let conn_bytes = bytes + self.buffered.fetch_add(bytes, Ordering::Relaxed);
+        let conn_bytes = bytes + self.buffered_bytes.fetch_add(bytes, Ordering::Relaxed);
         let sum = bytes + sum.fetch_add(bytes, Ordering::Relaxed);
         sum <= limit
-            || (conn_bytes <= PER_CONN_ALLOWANCE && !self.unverified.load(Ordering::Relaxed))
+            || (conn_bytes <= PER_CONN_BUFFER_ALLOWANCE
+                && !self.is_unverified.load(Ordering::Relaxed))
     }
 
     /// Returns a future that acquires a permit for a frame of `frame_len` bytes, or `None` if the
     /// frame needs no permit.
-    pub(super) fn acquire_permit(
+    pub(super) fn acquire_large_frame_permit(
         &self,
         frame_len: u64,
     ) -> Option<impl Future<Output = Option<LargeFramePermit>> + use<>> {
         let permits = self
             .usage
-            .permits
+            .large_frame_permits
             .as_ref()
             .filter(|_| frame_len > LARGE_FRAME_LEN && !self.is_unverified())?;
-        let acquire = permits.clone().acquire_many_owned(permits_for(frame_len));
+        let acquire = permits.clone().acquire_many_owned(permits_for_bytes(frame_len));
         Some(async move { acquire.await.ok() })
     }
 
     /// Returns the shared byte counter and the limit for this connection's class (verified or
     /// unverified).
     fn shared_budget(&self) -> (&AtomicU64, u64) {
-        let Usage { limits, unverified_bytes, verified_bytes, .. } = &*self.usage;
-        match self.unverified.load(Ordering::Relaxed) {
-            true => (unverified_bytes, limits.unverified),
-            false => (verified_bytes, limits.verified),
+        let LimiterUsage { buffer_limits, unverified_bytes, verified_bytes, .. } = &*self.usage;
+        match self.is_unverified.load(Ordering::Relaxed) {
+            true => (unverified_bytes, buffer_limits.unverified_conn_bytes),
+            false => (verified_bytes, buffer_limits.verified_conn_bytes),
         }
     }
 
-    fn release_bytes(&self) {
+    fn release_buffered_bytes(&self) {
         self.shared_budget()
             .0
-            .fetch_sub(self.buffered.swap(0, Ordering::Relaxed), Ordering::Relaxed);
+            .fetch_sub(self.buffered_bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }
 
     /// Releases the slot of a connection that was reset or closed.
     pub(super) fn release(&self) {
-        if !self.released.swap(true, Ordering::Relaxed) {
-            self.usage.connections.fetch_sub(1, Ordering::Relaxed);
-            self.release_bytes();
+        if !self.is_released.swap(true, Ordering::Relaxed) {
+            self.usage.conn_count.fetch_sub(1, Ordering::Relaxed);
+            self.release_buffered_bytes();
         }
     }
 }
@@ -217,7 +221,7 @@ impl Drop for ConnSlot {
     fn drop(&mut self) {
         self.release();
         // Release bytes that a concurrent call added while the slot was being released.
-        self.release_bytes();
+        self.release_buffered_bytes();
     }
 }
 
@@ -228,7 +232,7 @@ mod tests {
     struct TestConn(ConnSlot);
 
     impl Evictable for TestConn {
-        fn slot(&self) -> &ConnSlot {
+        fn limiter_slot(&self) -> &ConnSlot {
             &self.0
         }
         fn evict(&self) {
@@ -236,7 +240,7 @@ mod tests {
         }
     }
 
-    fn admit(limiter: &ConnLimiter<TestConn>) -> Option<Arc<TestConn>> {
+    fn admit_test_conn(limiter: &ConnLimiter<TestConn>) -> Option<Arc<TestConn>> {
         let conn = Arc::new(TestConn(limiter.admit_incoming()?));
         limiter.track_unverified(&conn);
         Some(conn)
@@ -246,40 +250,48 @@ mod tests {
     fn only_the_oldest_unverified_connection_is_evicted() {
         let limiter = ConnLimiter::new(
             3,
-            BufferLimits { unverified: 100, verified: 100, large_frames: None },
+            BufferLimits {
+                unverified_conn_bytes: 100,
+                verified_conn_bytes: 100,
+                large_frame_bytes: None,
+            },
         );
-        let conns: Vec<_> = (0..3).map(|_| admit(&limiter).unwrap()).collect();
+        let conns: Vec<_> = (0..3).map(|_| admit_test_conn(&limiter).unwrap()).collect();
         conns[0].0.on_complete_frame();
-        let fourth = admit(&limiter).unwrap();
-        assert!(!conns[0].0.released.load(Ordering::Relaxed));
-        assert!(conns[1].0.released.load(Ordering::Relaxed));
+        let fourth = admit_test_conn(&limiter).unwrap();
+        assert!(!conns[0].0.is_released.load(Ordering::Relaxed));
+        assert!(conns[1].0.is_released.load(Ordering::Relaxed));
         conns[2].0.on_complete_frame();
         fourth.0.on_complete_frame();
-        assert!(admit(&limiter).is_none());
+        assert!(admit_test_conn(&limiter).is_none());
         assert!(limiter.admit_outgoing().is_none());
         drop(fourth);
-        assert!(admit(&limiter).is_some());
-        assert_eq!(limiter.usage.connections.load(Ordering::Relaxed), 2);
+        assert!(admit_test_conn(&limiter).is_some());
+        assert_eq!(limiter.usage.conn_count.load(Ordering::Relaxed), 2);
         drop(conns);
-        assert_eq!(limiter.usage.connections.load(Ordering::Relaxed), 0);
+        assert_eq!(limiter.usage.conn_count.load(Ordering::Relaxed), 0);
     }
 
     #[test]
     fn unverified_connections_share_a_limit_and_release_bytes() {
         let limiter = ConnLimiter::new(
             9,
-            BufferLimits { unverified: 100, verified: 2_000_000, large_frames: None },
+            BufferLimits {
+                unverified_conn_bytes: 100,
+                verified_conn_bytes: 2_000_000,
+                large_frame_bytes: None,
+            },
         );
-        let a = admit(&limiter).unwrap();
-        let b = admit(&limiter).unwrap();
-        assert!(a.0.add_buffered(60) && b.0.add_buffered(40));
-        assert!(!b.0.add_buffered(1));
+        let a = admit_test_conn(&limiter).unwrap();
+        let b = admit_test_conn(&limiter).unwrap();
+        assert!(a.0.charge_buffered_bytes(60) && b.0.charge_buffered_bytes(40));
+        assert!(!b.0.charge_buffered_bytes(1));
         a.0.on_complete_frame();
         assert!(
-            a.0.add_buffered(1_000_000),
+            a.0.charge_buffered_bytes(1_000_000),
             "a verified connection no longer counts against the unverified limit"
         );
-        assert!(b.0.add_buffered(59));
+        assert!(b.0.charge_buffered_bytes(59));
         drop((a, b));
         assert_eq!(limiter.usage.unverified_bytes.load(Ordering::Relaxed), 0);
         assert_eq!(limiter.usage.verified_bytes.load(Ordering::Relaxed), 0);
@@ -289,21 +301,35 @@ mod tests {
     fn large_incomplete_frames_do_not_block_small_ones() {
         let limiter = ConnLimiter::new(
             9,
-            BufferLimits { unverified: 0, verified: 200_000, large_frames: None },
+            BufferLimits {
+                unverified_conn_bytes: 0,
+                verified_conn_bytes: 200_000,
+                large_frame_bytes: None,
+            },
         );
-        let a = admit(&limiter).unwrap();
-        let b = admit(&limiter).unwrap();
+        let a = admit_test_conn(&limiter).unwrap();
+        let b = admit_test_conn(&limiter).unwrap();
         a.0.on_complete_frame();
         b.0.on_complete_frame();
-        assert!(a.0.add_buffered(200_000) && b.0.add_buffered(60_000) && !b.0.add_buffered(10_000));
+        assert!(
+            a.0.charge_buffered_bytes(200_000)
+                && b.0.charge_buffered_bytes(60_000)
+                && !b.0.charge_buffered_bytes(10_000)
+        );
         b.0.on_complete_frame();
-        assert!(b.0.add_buffered(60_000) && !a.0.add_buffered(1));
+        assert!(b.0.charge_buffered_bytes(60_000) && !a.0.charge_buffered_bytes(1));
     }
 
     #[test]
     fn rejections_are_logged_at_powers_of_two() {
-        let limiter: ConnLimiter<TestConn> =
-            ConnLimiter::new(0, BufferLimits { unverified: 0, verified: 0, large_frames: None });
+        let limiter: ConnLimiter<TestConn> = ConnLimiter::new(
+            0,
+            BufferLimits {
+                unverified_conn_bytes: 0,
+                verified_conn_bytes: 0,
+                large_frame_bytes: None,
+            },
+        );
         let logged: Vec<u64> = (0..1000).filter_map(|_| limiter.count_rejection()).collect();
         assert_eq!(logged, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512]);
     }

@@ -18,9 +18,9 @@ use super::admission::LargeFramePermit;
 use crate::Chunks;
 
 /// The initial buffer size, used before a frame's length is known.
-const FIRST_READ: usize = 4 << 10;
+const INITIAL_BUFFER_LEN: usize = 4 << 10;
 /// The first increment by which the buffer grows for a longer frame.
-const READ_STEP: usize = 16 << 10;
+const BUFFER_GROWTH_STEP: usize = 16 << 10;
 /// The maximum capacity that is reserved in advance because the previous frame was that long.
 const MAX_PREALLOCATION: usize = 1 << 20;
 /// Spare capacity of at least this many bytes is used before the buffer grows.
@@ -28,34 +28,34 @@ const MIN_SPARE_CAPACITY: usize = 512;
 
 #[derive(Default)]
 pub(super) struct Inbox {
-    pub(super) bytes: BytesMut,
+    pub(super) buffer: BytesMut,
     /// The length of the next frame including its prefix, or 0 if not yet known.
     frame_len: usize,
     /// The length of the previous frame including its prefix.
-    previous_len: usize,
+    previous_frame_len: usize,
     /// How long readers have waited for the rest of the next frame.
-    waited: Duration,
+    frame_wait_time: Duration,
     /// The permit for a large frame. It is held until the node requests the frame after it.
-    pub(super) permit: Option<LargeFramePermit>,
-    pub(super) ended: bool,
+    pub(super) large_frame_permit: Option<LargeFramePermit>,
+    pub(super) reached_eof: bool,
 }
 
 /// A guard that measures a reader's wait for more bytes, and adds it to the total when dropped.
 pub(super) struct WaitTimer<'a> {
-    sum: &'a mut Duration,
-    since: Instant,
+    total_wait: &'a mut Duration,
+    started_at: Instant,
 }
 
 impl Drop for WaitTimer<'_> {
     fn drop(&mut self) {
-        *self.sum += self.since.elapsed();
+        *self.total_wait += self.started_at.elapsed();
     }
 }
 
 impl Inbox {
     /// Removes and returns the next frame, if it is complete.
     pub(super) fn take_frame(&mut self, max: u64) -> io::Result<Option<Chunks>> {
-        let Some(head) = self.bytes.first_chunk::<4>() else { return Ok(None) };
+        let Some(head) = self.buffer.first_chunk::<4>() else { return Ok(None) };
         let announced = i32::from_be_bytes(*head);
         let Some(len) = u32::try_from(announced).ok().filter(|len| u64::from(*len) <= max) else {
             let text =
@@ -63,17 +63,17 @@ impl Inbox {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         };
         self.frame_len = 4 + len as usize;
-        if self.bytes.len() < self.frame_len {
+        if self.buffer.len() < self.frame_len {
             return Ok(None);
         }
-        self.previous_len = std::mem::take(&mut self.frame_len);
-        self.waited = Duration::ZERO;
-        self.bytes.advance(4);
-        let frame = self.bytes.split_to(len as usize).freeze();
+        self.previous_frame_len = std::mem::take(&mut self.frame_len);
+        self.frame_wait_time = Duration::ZERO;
+        self.buffer.advance(4);
+        let frame = self.buffer.split_to(len as usize).freeze();
         // The spare capacity shares the frame's allocation, and would keep all of it alive until
         // more data arrives.
-        if self.bytes.is_empty() && frame.len() > READ_STEP {
-            self.bytes = BytesMut::new();
+        if self.buffer.is_empty() && frame.len() > BUFFER_GROWTH_STEP {
+            self.buffer = BytesMut::new();
         }
         Ok(Some(frame.into()))
     }
@@ -85,31 +85,37 @@ impl Inbox {
 
     /// Returns the time left until the frame timeout `within` expires, or `None` if no frame has
     /// started.
-    pub(super) fn time_left(&self, within: Duration) -> Option<Duration> {
-        (!self.bytes.is_empty()).then(|| within.saturating_sub(self.waited))
+    pub(super) fn frame_time_left(&self, within: Duration) -> Option<Duration> {
+        (!self.buffer.is_empty()).then(|| within.saturating_sub(self.frame_wait_time))
     }
 
     /// If a frame has started, returns a guard that counts waiting time until it is dropped.
     pub(super) fn start_wait_timer(&mut self) -> Option<WaitTimer<'_>> {
-        let begun = !self.bytes.is_empty();
-        begun.then(|| WaitTimer { sum: &mut self.waited, since: Instant::now() })
+        let begun = !self.buffer.is_empty();
+        begun.then(|| WaitTimer {
+            total_wait: &mut self.frame_wait_time,
+            started_at: Instant::now(),
+        })
     }
 
     /// Reserves buffer space for the next read. Called once the socket is readable.
     pub(super) fn reserve_for_read(&mut self) {
-        let buffered = self.bytes.len();
+        let buffered = self.buffer.len();
         let step = match self.frame_len {
-            0 => FIRST_READ,
+            0 => INITIAL_BUFFER_LEN,
             // The permit covers the whole frame.
-            frame_len if self.permit.is_some() => frame_len.saturating_sub(buffered),
+            frame_len if self.large_frame_permit.is_some() => frame_len.saturating_sub(buffered),
             // Double the buffer, but not beyond the end of the frame.
             frame_len => {
-                let preallocation = self.previous_len.min(MAX_PREALLOCATION);
-                buffered.max(READ_STEP).max(preallocation).min(frame_len.saturating_sub(buffered))
+                let preallocation = self.previous_frame_len.min(MAX_PREALLOCATION);
+                buffered
+                    .max(BUFFER_GROWTH_STEP)
+                    .max(preallocation)
+                    .min(frame_len.saturating_sub(buffered))
             }
         };
-        if self.bytes.capacity() - buffered < step.min(MIN_SPARE_CAPACITY) {
-            self.bytes.reserve(step);
+        if self.buffer.capacity() - buffered < step.min(MIN_SPARE_CAPACITY) {
+            self.buffer.reserve(step);
         }
     }
 }
@@ -126,19 +132,19 @@ mod tests {
             announced in 0u32..64 << 20, received in 0usize..300_000, piece in 1usize..70_000,
         ) {
             let mut inbox = Inbox::default();
-            prop_assert_eq!(inbox.bytes.capacity(), 0);
+            prop_assert_eq!(inbox.buffer.capacity(), 0);
             let mut sent = announced.to_be_bytes().to_vec();
             sent.resize(4 + received.min(announced as usize), 7);
             let mut rest = &sent[..];
             while !rest.is_empty() {
                 prop_assert_eq!(inbox.take_frame(64 << 20).unwrap(), None);
                 inbox.reserve_for_read();
-                let spare = inbox.bytes.capacity() - inbox.bytes.len();
+                let spare = inbox.buffer.capacity() - inbox.buffer.len();
                 let (now, later) = rest.split_at(rest.len().min(piece).min(spare));
-                inbox.bytes.extend_from_slice(now);
+                inbox.buffer.extend_from_slice(now);
                 rest = later;
-                let max_capacity = 3 * inbox.bytes.len() + FIRST_READ + READ_STEP;
-                prop_assert!(inbox.bytes.capacity() <= max_capacity, "{}", inbox.bytes.capacity());
+                let max_capacity = 3 * inbox.buffer.len() + INITIAL_BUFFER_LEN + BUFFER_GROWTH_STEP;
+                prop_assert!(inbox.buffer.capacity() <= max_capacity, "{}", inbox.buffer.capacity());
             }
             let frame = inbox.take_frame(64 << 20).unwrap();
             let complete = received >= announced as usize;
@@ -149,24 +155,24 @@ mod tests {
         fn long_frame_preallocates_for_the_next(length in 20_000usize..3 << 20) {
             let mut inbox = Inbox::default();
             let mut capacity = || {
-                inbox.bytes.extend_from_slice(&(length as u32).to_be_bytes());
+                inbox.buffer.extend_from_slice(&(length as u32).to_be_bytes());
                 assert_eq!(inbox.take_frame(64 << 20).unwrap(), None);
                 inbox.reserve_for_read();
-                let capacity = inbox.bytes.capacity();
-                inbox.bytes.extend_from_slice(&vec![7; length]);
+                let capacity = inbox.buffer.capacity();
+                inbox.buffer.extend_from_slice(&vec![7; length]);
                 assert!(inbox.take_frame(64 << 20).unwrap().is_some());
                 capacity
             };
             let first = capacity();
             let second = capacity();
-            prop_assert!(first <= 4 + FIRST_READ + READ_STEP, "{first}");
-            prop_assert!(second >= length.min(MAX_PREALLOCATION) && second <= 4 + length + FIRST_READ, "{second}");
+            prop_assert!(first <= 4 + INITIAL_BUFFER_LEN + BUFFER_GROWTH_STEP, "{first}");
+            prop_assert!(second >= length.min(MAX_PREALLOCATION) && second <= 4 + length + INITIAL_BUFFER_LEN, "{second}");
         }
 
         #[test]
         fn negative_or_excessive_length_is_rejected(announced: i32, max in 0u64..64 << 20) {
             let mut inbox = Inbox::default();
-            inbox.bytes.extend_from_slice(&announced.to_be_bytes());
+            inbox.buffer.extend_from_slice(&announced.to_be_bytes());
             let allowed = u64::try_from(announced).is_ok_and(|len| len <= max);
             prop_assert_eq!(inbox.take_frame(max).is_ok(), allowed);
         }
@@ -185,7 +191,7 @@ mod tests {
             let mut got = Vec::new();
             for part in sent.chunks(piece) {
                 inbox.reserve_for_read();
-                inbox.bytes.extend_from_slice(part);
+                inbox.buffer.extend_from_slice(part);
                 while let Some(frame) = inbox.take_frame(9000).unwrap() {
                     got.push(frame.to_bytes().to_vec());
                 }

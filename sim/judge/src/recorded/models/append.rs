@@ -15,156 +15,181 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::txn::{self, MAX_FAN_OUT, MicroOp};
+use super::txn::{self, MAX_UNORDERED_WRITERS, MicroOp};
 use crate::datum::Datum;
 use crate::history::Status;
-use crate::recorded::cycle::{Edge, Kind};
-use crate::recorded::edn::{brief, items};
+use crate::recorded::cycle::{DependencyEdge, DependencyKind};
+use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::options::Consistency;
-use crate::recorded::view::{Case, Finding, Outcome, View};
+use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
 
-struct Append<'a> {
-    by: usize,
+struct TxnAppend<'a> {
+    txn_index: usize,
     value: &'a Datum,
-    /// The same transaction's previous append to the key. `last` marks its final append to the key.
-    after: Option<&'a Datum>,
-    last: bool,
+    /// The same transaction's previous append to the key. `is_last_in_txn` marks its final append to the key.
+    previous_append: Option<&'a Datum>,
+    is_last_in_txn: bool,
 }
 
-struct Read<'a> {
-    by: usize,
+struct TxnRead<'a> {
+    txn_index: usize,
     list: &'a Datum,
     /// The number of values that precede the reader's own appends.
-    foreign: usize,
+    len_before_own_appends: usize,
     /// Whether the reader's first append to the key comes after this read.
-    updates: bool,
+    precedes_own_appends: bool,
 }
 
 #[derive(Default)]
-struct Key<'a> {
-    appends: Vec<Append<'a>>,
-    reads: Vec<Read<'a>>,
+struct ListAccesses<'a> {
+    appends: Vec<TxnAppend<'a>>,
+    reads: Vec<TxnRead<'a>>,
 }
 
 struct ListAppendChecker<'a, 'b> {
-    views: &'a [View<'a>],
+    views: &'a [OpView<'a>],
     level: Consistency,
-    edges: Vec<Edge<'a>>,
-    outcome: &'b mut Outcome,
+    edges: Vec<DependencyEdge<'a>>,
+    outcome: &'b mut ModelCheckOutcome,
 }
 
 /// Checks list-append transactions.
-pub(super) fn check(
-    case: &Case<'_>,
-    views: &[View<'_>],
-    outcome: &mut Outcome,
+pub(super) fn check_list_append(
+    case: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
+    outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
-    let mut lists =
-        ListAppendChecker { views, level: txn::level(case), edges: Vec::new(), outcome };
-    let mut keys: BTreeMap<&Datum, Key<'_>> = BTreeMap::new();
+    let mut lists = ListAppendChecker {
+        views,
+        level: txn::consistency_level(case),
+        edges: Vec::new(),
+        outcome,
+    };
+    let mut keys: BTreeMap<&Datum, ListAccesses<'_>> = BTreeMap::new();
     for (by, view) in views.iter().enumerate() {
-        let mut steps = txn::steps(view, &["append"])?;
-        if steps.iter().any(|s| !s.writes && !matches!(s.value, Datum::List(_) | Datum::Absent)) {
+        let mut steps = txn::parse_micro_ops(view, &["append"])?;
+        if steps.iter().any(|s| !s.is_write && !matches!(s.value, Datum::List(_) | Datum::Absent)) {
             return Err(view.op.invalid_op_error("a read must return a list"));
         }
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {
-            lists.record_steps(by, steps, keys.entry(steps[0].key).or_default());
+            lists.record_micro_ops(by, steps, keys.entry(steps[0].key).or_default());
         }
     }
     keys.iter().for_each(|(name, key)| lists.check_key(name, key));
-    txn::cycles(case, views, views.len(), lists.edges, Vec::new(), outcome);
+    txn::report_cycles(case, views, views.len(), lists.edges, Vec::new(), outcome);
     Ok(())
 }
 
 impl<'a> ListAppendChecker<'a, '_> {
-    fn finding(&self, name: &'static str, key: &Datum, by: &[usize], text: &str) -> Finding {
-        let others = by.iter().map(|by| self.views[*by].n).collect();
-        Finding { others, ..self.views[by[0]].finding(name, format!("key {}: {text}", brief(key))) }
+    fn make_finding(&self, name: &'static str, key: &Datum, by: &[usize], text: &str) -> Finding {
+        let related_ops = by.iter().map(|by| self.views[*by].op_index).collect();
+        Finding {
+            related_ops,
+            ..self.views[by[0]].make_finding(name, format!("key {}: {text}", abbreviated_edn(key)))
+        }
     }
 
-    fn report(&mut self, name: &'static str, key: &Datum, by: &[usize], text: &str) {
-        self.outcome.add(self.finding(name, key, by, text));
+    fn add_finding(&mut self, name: &'static str, key: &Datum, by: &[usize], text: &str) {
+        self.outcome.add_finding(self.make_finding(name, key, by, text));
     }
 
     /// Records one transaction's micro-operations on one key, and checks their internal
     /// consistency.
-    fn record_steps(&mut self, by: usize, steps: &[MicroOp<'a>], key: &mut Key<'a>) {
-        let last = steps.iter().rposition(|step| step.writes);
+    fn record_micro_ops(
+        &mut self,
+        txn_index: usize,
+        steps: &[MicroOp<'a>],
+        key: &mut ListAccesses<'a>,
+    ) {
+        let last = steps.iter().rposition(|step| step.is_write);
         let mut own: Vec<&Datum> = Vec::new();
         let mut before: Option<&[Datum]> = None;
-        for (i, MicroOp { writes, value, key: name }) in steps.iter().enumerate() {
+        for (i, MicroOp { is_write: writes, value, key: name }) in steps.iter().enumerate() {
             if *writes {
-                key.appends.push(Append {
-                    by,
+                key.appends.push(TxnAppend {
+                    txn_index,
                     value,
-                    after: own.last().copied(),
-                    last: last == Some(i),
+                    previous_append: own.last().copied(),
+                    is_last_in_txn: last == Some(i),
                 });
                 own.push(value);
                 continue;
             }
-            let (foreign, end) =
-                items(value).split_at(items(value).len().saturating_sub(own.len()));
+            let (foreign, end) = collection_items(value)
+                .split_at(collection_items(value).len().saturating_sub(own.len()));
             let moved = before.replace(foreign).is_some_and(|before| before != foreign);
             if !end.iter().eq(own.iter().copied())
                 || moved && self.level != Consistency::ReadCommitted
             {
                 let text = format!(
                     "the transaction read {}, which contradicts its own earlier operations",
-                    brief(value)
+                    abbreviated_edn(value)
                 );
-                self.report("internal", name, &[by], &text);
+                self.add_finding("internal", name, &[txn_index], &text);
             } else {
-                let updates = own.is_empty() && last.is_some();
-                key.reads.push(Read { by, list: value, foreign: foreign.len(), updates });
+                let precedes_own_appends = own.is_empty() && last.is_some();
+                key.reads.push(TxnRead {
+                    txn_index,
+                    list: value,
+                    len_before_own_appends: foreign.len(),
+                    precedes_own_appends,
+                });
             }
         }
     }
 
-    fn check_key(&mut self, name: &'a Datum, key: &Key<'a>) {
-        let failed = |append: &Append<'_>| self.views[append.by].status == Status::Fail;
-        let mut writers: BTreeMap<&Datum, &Append<'a>> = BTreeMap::new();
+    fn check_key(&mut self, name: &'a Datum, key: &ListAccesses<'a>) {
+        let failed = |append: &TxnAppend<'_>| self.views[append.txn_index].status == Status::Fail;
+        let mut writers: BTreeMap<&Datum, &TxnAppend<'a>> = BTreeMap::new();
         for append in &key.appends {
             let known = writers.entry(append.value).or_insert(append);
             if failed(known) {
                 *known = append;
             } else if !std::ptr::eq(*known, append) && !failed(append) {
-                self.outcome.unknown = true;
-                return self.outcome.remark(txn::REPEATED);
+                self.outcome.is_inconclusive = true;
+                return self.outcome.add_remark(txn::REPEATED_VALUE_NOTE);
             }
         }
-        let Some(longest) = key.reads.iter().max_by_key(|read| items(read.list).len()) else {
+        let Some(longest) = key.reads.iter().max_by_key(|read| collection_items(read.list).len())
+        else {
             return;
         };
-        let order = items(longest.list);
+        let order = collection_items(longest.list);
         if let Some(inconsistent) =
-            key.reads.iter().find(|read| !order.starts_with(items(read.list)))
+            key.reads.iter().find(|read| !order.starts_with(collection_items(read.list)))
         {
-            let other = self.views[longest.by].op.name();
+            let other = self.views[longest.txn_index].op.display_id();
             let text = format!(
                 "the transaction read {}, but op {other} read {}",
-                brief(inconsistent.list),
-                brief(longest.list)
+                abbreviated_edn(inconsistent.list),
+                abbreviated_edn(longest.list)
             );
-            return self.report("incompatible-order", name, &[inconsistent.by, longest.by], &text);
+            return self.add_finding(
+                "incompatible-order",
+                name,
+                &[inconsistent.txn_index, longest.txn_index],
+                &text,
+            );
         }
-        let mut updates: Vec<&Read<'a>> = key.reads.iter().filter(|read| read.updates).collect();
-        updates.sort_by_key(|read| read.foreign);
-        for same in updates.chunk_by(|a, b| a.foreign == b.foreign) {
-            let updaters = same.iter().map(|read| read.by);
-            let lost = txn::lost_update(self.views, self.level, (name, same[0].list), updaters);
-            lost.into_iter().for_each(|finding| self.outcome.add(finding));
+        let mut updates: Vec<&TxnRead<'a>> =
+            key.reads.iter().filter(|read| read.precedes_own_appends).collect();
+        updates.sort_by_key(|read| read.len_before_own_appends);
+        for same in updates.chunk_by(|a, b| a.len_before_own_appends == b.len_before_own_appends) {
+            let updaters = same.iter().map(|read| read.txn_index);
+            let lost =
+                txn::find_lost_update(self.views, self.level, (name, same[0].list), updaters);
+            lost.into_iter().for_each(|finding| self.outcome.add_finding(finding));
         }
         let (order, seen) = self.version_order(name, key, order, &writers);
-        let unread = |append: &&Append<'_>| {
-            self.views[append.by].status == Status::Ok && !seen.contains(append.value)
+        let unread = |append: &&TxnAppend<'_>| {
+            self.views[append.txn_index].status == Status::Ok && !seen.contains(append.value)
         };
-        let mut unread: Vec<&Append<'a>> = key.appends.iter().filter(unread).collect();
+        let mut unread: Vec<&TxnAppend<'a>> = key.appends.iter().filter(unread).collect();
         // The earliest acknowledged are the ones that a later read must not miss.
-        unread.sort_by_key(|append| self.views[append.by].ret);
-        unread.truncate(MAX_FAN_OUT);
-        self.link(name, key, &order, &unread);
+        unread.sort_by_key(|append| self.views[append.txn_index].ret);
+        unread.truncate(MAX_UNORDERED_WRITERS);
+        self.add_dependency_edges(name, key, &order, &unread);
     }
 
     /// Returns the valid append behind each value of the longest read, and the set of those values.
@@ -172,10 +197,10 @@ impl<'a> ListAppendChecker<'a, '_> {
     fn version_order<'k>(
         &mut self,
         name: &Datum,
-        key: &Key<'a>,
+        key: &ListAccesses<'a>,
         values: &'a [Datum],
-        writers: &BTreeMap<&Datum, &'k Append<'a>>,
-    ) -> (Vec<Option<&'k Append<'a>>>, BTreeSet<&'a Datum>) {
+        writers: &BTreeMap<&Datum, &'k TxnAppend<'a>>,
+    ) -> (Vec<Option<&'k TxnAppend<'a>>>, BTreeSet<&'a Datum>) {
         let mut order = Vec::new();
         let mut seen = BTreeSet::new();
         let mut reported = BTreeSet::new();
@@ -184,10 +209,10 @@ impl<'a> ListAppendChecker<'a, '_> {
             let wrong = match append {
                 _ if !seen.insert(value) => Some(("duplicates", "twice")),
                 None => Some(("unwritten", "which was never appended")),
-                Some(append) if self.views[append.by].status == Status::Fail => {
+                Some(append) if self.views[append.txn_index].status == Status::Fail => {
                     Some(("G1a", "which a failed transaction appended"))
                 }
-                Some(Append { after: Some(after), .. }) if !seen.contains(after) => {
+                Some(TxnAppend { previous_append: Some(after), .. }) if !seen.contains(after) => {
                     Some(("internal", "but not the preceding append of the same writer"))
                 }
                 Some(_) => None,
@@ -196,67 +221,82 @@ impl<'a> ListAppendChecker<'a, '_> {
             let Some((anomaly, why)) = wrong.filter(|wrong| reported.insert(*wrong)) else {
                 continue;
             };
-            let readers = key.reads.iter().filter(|read| items(read.list).len() > at);
-            let Some(first) = readers.min_by_key(|read| self.views[read.by].ret) else { continue };
-            let by: Vec<usize> =
-                [first.by].into_iter().chain(append.map(|append| append.by)).collect();
-            let finding = self.finding(
+            let readers = key.reads.iter().filter(|read| collection_items(read.list).len() > at);
+            let Some(first) = readers.min_by_key(|read| self.views[read.txn_index].ret) else {
+                continue;
+            };
+            let by: Vec<usize> = [first.txn_index]
+                .into_iter()
+                .chain(append.map(|append| append.txn_index))
+                .collect();
+            let finding = self.make_finding(
                 anomaly,
                 name,
                 &by,
-                &format!("the transaction read {}, {why}", brief(value)),
+                &format!("the transaction read {}, {why}", abbreviated_edn(value)),
             );
             // Without real-time order, the value may still be appended later in the history.
             let lasts = append.is_some() || self.level == Consistency::Linearizable;
-            self.outcome.add(Finding { is_permanent: lasts, ..finding });
+            self.outcome.add_finding(Finding { is_permanent: lasts, ..finding });
         }
         (order, seen)
     }
 
-    fn link(
+    fn add_dependency_edges(
         &mut self,
         name: &'a Datum,
-        key: &Key<'a>,
-        order: &[Option<&Append<'a>>],
-        unread: &[&Append<'a>],
+        key: &ListAccesses<'a>,
+        order: &[Option<&TxnAppend<'a>>],
+        unread: &[&TxnAppend<'a>],
     ) {
-        let edge = |kind, (from, x), to: &Append<'a>| Edge {
+        let edge = |kind, (from, x), to: &TxnAppend<'a>| DependencyEdge {
             from,
-            to: to.by,
+            to: to.txn_index,
             kind,
-            about: [name, x, to.value],
+            key_and_values: [name, x, to.value],
         };
         let next = |at: usize| order.get(at).map_or(unread, Option::as_slice);
         for (at, append) in order.iter().enumerate() {
             let Some(append) = append else { continue };
             self.edges.extend(
-                next(at + 1).iter().map(|to| edge(Kind::Ww, (append.by, append.value), to)),
+                next(at + 1)
+                    .iter()
+                    .map(|to| edge(DependencyKind::Ww, (append.txn_index, append.value), to)),
             );
         }
         for read in &key.reads {
-            match order[..read.foreign].last().copied().flatten() {
-                Some(append) if append.by == read.by => {
-                    let text =
-                        format!("the transaction read {} before appending it", brief(append.value));
-                    self.report("internal", name, &[read.by], &text);
+            match order[..read.len_before_own_appends].last().copied().flatten() {
+                Some(append) if append.txn_index == read.txn_index => {
+                    let text = format!(
+                        "the transaction read {} before appending it",
+                        abbreviated_edn(append.value)
+                    );
+                    self.add_finding("internal", name, &[read.txn_index], &text);
                     continue;
                 }
-                Some(append) if !append.last => {
+                Some(append) if !append.is_last_in_txn => {
                     let text = format!(
                         "the transaction read {}, an intermediate state of another transaction",
-                        brief(read.list)
+                        abbreviated_edn(read.list)
                     );
-                    self.report("G1b", name, &[read.by, append.by], &text);
+                    self.add_finding("G1b", name, &[read.txn_index, append.txn_index], &text);
                     continue;
                 }
                 Some(append) => {
-                    let about = [name, append.value, read.list];
-                    self.edges.push(Edge { from: append.by, to: read.by, kind: Kind::Wr, about });
+                    let key_and_values = [name, append.value, read.list];
+                    self.edges.push(DependencyEdge {
+                        from: append.txn_index,
+                        to: read.txn_index,
+                        kind: DependencyKind::Wr,
+                        key_and_values,
+                    });
                 }
                 None => {}
             }
             self.edges.extend(
-                next(read.foreign).iter().map(|to| edge(Kind::Rw, (read.by, read.list), to)),
+                next(read.len_before_own_appends)
+                    .iter()
+                    .map(|to| edge(DependencyKind::Rw, (read.txn_index, read.list), to)),
             );
         }
     }

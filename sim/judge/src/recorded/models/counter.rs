@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::options::Consistency;
-use crate::recorded::order::{self, Step, Task};
-use crate::recorded::view::{Case, Finding, Outcome, View};
+use crate::recorded::order::{self, MapStep, MapTask};
+use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
 
 /// Whether only the final reads are checked.
-pub(super) fn eventual(case: &Case<'_>) -> bool {
+pub(super) fn checks_final_reads_only(case: &ResolvedHistory<'_>) -> bool {
     match case.options.consistency {
-        None => case.recording.calls.iter().any(|call| call.is_final),
+        None => case.recording.ops.iter().any(|call| call.is_final),
         level => level == Some(Consistency::Eventual),
     }
 }
@@ -33,19 +33,19 @@ impl PrefixSums {
         PrefixSums(sums)
     }
 
-    fn before(&self, event: i64) -> i128 {
+    fn sum_before(&self, event: i64) -> i128 {
         self.0[..self.0.partition_point(|(at, _)| *at < event)].last().map_or(0, |(_, sum)| *sum)
     }
 }
 
 /// Checks one counter.
-pub(super) fn check(
-    case: &Case<'_>,
-    (views, eventual): (&[View<'_>], bool),
+pub(super) fn check_counter(
+    case: &ResolvedHistory<'_>,
+    (views, eventual): (&[OpView<'_>], bool),
     budget: &mut u64,
-    outcome: &mut Outcome,
+    outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
-    let init = match case.init(views[0].key) {
+    let init = match case.initial_value(views[0].key) {
         Datum::Absent => 0,
         Datum::Int(init) => *init,
         _ => return Err("the initial value of a counter must be an integer".to_string()),
@@ -63,46 +63,55 @@ pub(super) fn check(
             ("add" | "read", ..) => {
                 return Err(view.op.invalid_op_error("counter values must be integers"));
             }
-            _ => return view.unsupported_op("add, read"),
+            _ => return view.unsupported_op_error("add, read"),
         }
     }
     if eventual {
         let marked = views.iter().any(|view| view.op.is_final);
         let last_add = adds.iter().map(|(view, _)| view.ret.unwrap_or(view.op.call)).max();
         let all = reads.len();
-        keep_final(&mut reads, marked, last_add);
+        retain_final_reads(&mut reads, marked, last_add);
         outcome.skipped_reads += (all - reads.len()) as u64;
     }
     let linear = case.options.consistency == Some(Consistency::Linearizable);
     let [(invoked_up, done_up), (invoked_down, done_down)] = [1, -1].map(|sign| {
         let those = adds.iter().filter(|(_, amount)| amount.signum() == sign);
         let invoked = PrefixSums::of(those.clone().map(|(view, amount)| (view.op.call, *amount)));
-        (invoked, PrefixSums::of(those.map(|(view, amount)| (view.end(), *amount))))
+        (
+            invoked,
+            PrefixSums::of(those.map(|(view, amount)| (view.latest_effect_position(), *amount))),
+        )
     });
     let mut within = true;
     for (view, found) in &reads {
-        let min = i128::from(init) + done_up.before(view.op.call) + invoked_down.before(view.end());
-        let max = i128::from(init) + done_down.before(view.op.call) + invoked_up.before(view.end());
+        let min = i128::from(init)
+            + done_up.sum_before(view.op.call)
+            + invoked_down.sum_before(view.latest_effect_position());
+        let max = i128::from(init)
+            + done_down.sum_before(view.op.call)
+            + invoked_up.sum_before(view.latest_effect_position());
         if !(min..=max).contains(&i128::from(*found)) {
             within = false;
             let text = format!("read returned {found}; expected {min} to {max}");
             // Without an explicit consistency level, a later `:final?` read could exempt this read
             // from the check.
-            outcome.add(Finding {
+            outcome.add_finding(Finding {
                 is_permanent: linear || view.op.is_final,
-                ..view.finding("out-of-bounds", text)
+                ..view.make_finding("out-of-bounds", text)
             });
         }
     }
     if reads.is_empty() {
-        outcome.remark("counters with no read to check");
+        outcome.add_remark("counters with no read to check");
     } else if linear && within {
         let key = || Datum::Absent;
-        let adds =
-            adds.iter().map(|(view, amount)| Task::new(view, vec![Step::Add(key(), *amount)]));
-        let reads =
-            reads.iter().map(|(view, n)| Task::new(view, vec![Step::Is(key(), Datum::Int(*n))]));
-        order::check(
+        let adds = adds
+            .iter()
+            .map(|(view, amount)| MapTask::new(view, vec![MapStep::Add(key(), *amount)]));
+        let reads = reads
+            .iter()
+            .map(|(view, n)| MapTask::new(view, vec![MapStep::ExpectEqual(key(), Datum::Int(*n))]));
+        order::check_linearizable(
             adds.chain(reads).collect(),
             (&BTreeMap::new(), &Datum::Int(init)),
             budget,
@@ -114,11 +123,13 @@ pub(super) fn check(
 
 /// Keeps the reads marked as final. If none is marked, keeps each process's last read, provided it
 /// follows all adds.
-fn keep_final(reads: &mut Vec<(&View<'_>, i64)>, marked: bool, last_add: Option<i64>) {
+fn retain_final_reads(reads: &mut Vec<(&OpView<'_>, i64)>, marked: bool, last_add: Option<i64>) {
     if marked {
         return reads.retain(|(view, _)| view.op.is_final);
     }
     let last: BTreeMap<&str, usize> =
-        reads.iter().map(|(view, _)| (&*view.op.process, view.n)).collect();
-    reads.retain(|(view, _)| last[&*view.op.process] == view.n && Some(view.op.call) > last_add);
+        reads.iter().map(|(view, _)| (&*view.op.process, view.op_index)).collect();
+    reads.retain(|(view, _)| {
+        last[&*view.op.process] == view.op_index && Some(view.op.call) > last_add
+    });
 }

@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use crate::datum::Datum;
 use crate::history::{Op, Status};
 use crate::kafka::{Action, anomalies};
-use crate::recorded::edn::{items, pair, to_edn, word};
-use crate::recorded::view::{Case, Finding, Outcome, View};
+use crate::recorded::edn::{as_pair, collection_items, symbol_text, to_edn};
+use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
 
 /// Checks all partitions.
-pub(super) fn check(
-    case: &Case<'_>,
-    views: &[View<'_>],
-    outcome: &mut Outcome,
+pub(super) fn check_partitions(
+    case: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
+    outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
     // For each process: the operation at which its current consumer started, and whether it uses
     // `subscribe`.
@@ -26,22 +26,23 @@ pub(super) fn check(
     for view in views {
         let process = view.op.process.as_str();
         let consumer = consumers.entry(process).or_default();
-        let actions = actions(view)?;
+        let actions = parse_kafka_actions(view)?;
         if matches!(view.f(), "assign" | "subscribe" | "crash") {
             if view.status != Status::Fail || view.f() == "crash" {
-                *consumer = (view.n, view.f() == "subscribe" || view.f() == "crash" && consumer.1);
+                *consumer =
+                    (view.op_index, view.f() == "subscribe" || view.f() == "crash" && consumer.1);
             }
             continue;
         }
         if consumer.1 {
-            consumer.0 = view.n;
+            consumer.0 = view.op_index;
         }
         for action in actions {
             // A poll that failed may still have advanced the consumer's position.
             let advanced = view.status == Status::Fail && matches!(action, Action::Poll(_));
             let status = if advanced { Status::Unknown } else { view.status };
             let since = if matches!(action, Action::Poll(_)) { consumer.0 } else { 0 };
-            let id = case.recording.calls[view.n].id.clone();
+            let id = case.recording.ops[view.op_index].id.clone();
             ops.push(Op {
                 id,
                 status,
@@ -51,30 +52,30 @@ pub(super) fn check(
         }
     }
     for anomaly in anomalies(&ops) {
-        if outcome.findings.iter().any(|known| known.name == anomaly.name) {
+        if outcome.findings.iter().any(|known| known.anomaly_name == anomaly.name) {
             continue;
         }
-        let by = |view: &&View<'_>| {
+        let by = |view: &&OpView<'_>| {
             view.op.id == anomaly.op && view.ret.is_some_and(|ret| ret <= anomaly.at)
         };
         let Some(view) = views.iter().rfind(by) else { continue };
         // A later poll may still return a missing record.
         let lasts = !matches!(anomaly.name, "unseen" | "lost-write");
-        outcome.add(Finding {
-            at: anomaly.at,
+        outcome.add_finding(Finding {
+            first_event: anomaly.at,
             is_permanent: lasts,
-            ..view.finding(anomaly.name, anomaly.text)
+            ..view.make_finding(anomaly.name, anomaly.text)
         });
     }
     Ok(())
 }
 
 /// The sends and polls of an operation. One that only manages the consumer has none.
-pub(super) fn actions(view: &View<'_>) -> Result<Vec<Action>, String> {
+pub(super) fn parse_kafka_actions(view: &OpView<'_>) -> Result<Vec<Action>, String> {
     match view.f() {
         "send" | "poll" | "txn" => {}
         "assign" | "subscribe" | "crash" | "debug-topic-partitions" => return Ok(Vec::new()),
-        _ => return view.unsupported_op("send, poll, txn, assign, subscribe, crash"),
+        _ => return view.unsupported_op_error("send, poll, txn, assign, subscribe, crash"),
     }
     let wrong = || {
         view.op.invalid_op_error(
@@ -83,14 +84,17 @@ pub(super) fn actions(view: &View<'_>) -> Result<Vec<Action>, String> {
         )
     };
     let Datum::List(steps) = view.output.unwrap_or(view.input) else { return Err(wrong()) };
-    steps.iter().map(|step| action(step, view.status == Status::Ok).ok_or_else(wrong)).collect()
+    steps
+        .iter()
+        .map(|step| parse_kafka_action(step, view.status == Status::Ok).ok_or_else(wrong))
+        .collect()
 }
 
-fn action(step: &Datum, is_ok: bool) -> Option<Action> {
-    let name = |key: &Datum| word(key).map_or_else(|| to_edn(key), str::to_string);
-    let (f, rest) = items(step).split_first()?;
-    Some(match (word(f)?, rest) {
-        ("send", [key, value]) => match pair(value).filter(|_| is_ok) {
+fn parse_kafka_action(step: &Datum, is_ok: bool) -> Option<Action> {
+    let name = |key: &Datum| symbol_text(key).map_or_else(|| to_edn(key), str::to_string);
+    let (f, rest) = collection_items(step).split_first()?;
+    Some(match (symbol_text(f)?, rest) {
+        ("send", [key, value]) => match as_pair(value).filter(|_| is_ok) {
             Some((Datum::Int(offset @ 0..), value)) => {
                 Action::Send(name(key), value.clone(), Some(*offset))
             }
@@ -100,10 +104,10 @@ fn action(step: &Datum, is_ok: bool) -> Option<Action> {
         ("poll", []) => Action::Poll(Vec::new()),
         ("poll", [polled]) => {
             let mut records = Vec::new();
-            for partition in items(polled) {
-                let (key, polled_records) = pair(partition)?;
-                for record in items(polled_records) {
-                    let (Datum::Int(offset @ 0..), value) = pair(record)? else { return None };
+            for partition in collection_items(polled) {
+                let (key, polled_records) = as_pair(partition)?;
+                for record in collection_items(polled_records) {
+                    let (Datum::Int(offset @ 0..), value) = as_pair(record)? else { return None };
                     records.push((name(key), *offset, value.clone()));
                 }
             }

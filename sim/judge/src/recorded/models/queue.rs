@@ -11,29 +11,29 @@ use std::collections::BTreeMap;
 
 use crate::datum::Datum;
 use crate::history::Status;
-use crate::recorded::edn::{brief, items};
+use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::options::Consistency;
-use crate::recorded::order::{self, Step, Task};
-use crate::recorded::view::{Case, Finding, Outcome, View};
+use crate::recorded::order::{self, MapStep, MapTask};
+use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
 
 /// The operations on a queue, grouped by effect.
 #[derive(Default)]
-struct Queue<'a> {
-    enqueued: BTreeMap<&'a Datum, Vec<&'a View<'a>>>,
-    dequeued: BTreeMap<&'a Datum, Vec<&'a View<'a>>>,
-    empty: Vec<&'a View<'a>>,
+struct QueueHistory<'a> {
+    enqueued: BTreeMap<&'a Datum, Vec<&'a OpView<'a>>>,
+    dequeued: BTreeMap<&'a Datum, Vec<&'a OpView<'a>>>,
+    empty_dequeues: Vec<&'a OpView<'a>>,
     /// Dequeues and drains of unknown outcome.
-    indeterminate: Vec<&'a View<'a>>,
+    indeterminate_dequeues: Vec<&'a OpView<'a>>,
 }
 
 /// Checks one queue.
-pub(super) fn check(
-    case: &Case<'_>,
-    views: &[View<'_>],
+pub(super) fn check_queue(
+    case: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut Outcome,
+    outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
-    let mut queue = Queue::default();
+    let mut queue = QueueHistory::default();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         match (view.f(), view.output) {
             ("enqueue", _) if *view.input == Datum::Absent => {
@@ -43,54 +43,62 @@ pub(super) fn check(
                 ));
             }
             ("enqueue", _) => queue.enqueued.entry(view.input).or_default().push(view),
-            ("dequeue" | "drain", None) => queue.indeterminate.push(view),
-            ("dequeue", Some(Datum::Absent)) => queue.empty.push(view),
+            ("dequeue" | "drain", None) => queue.indeterminate_dequeues.push(view),
+            ("dequeue", Some(Datum::Absent)) => queue.empty_dequeues.push(view),
             ("dequeue", Some(value)) => queue.dequeued.entry(value).or_default().push(view),
             ("drain", Some(all @ (Datum::List(_) | Datum::Absent))) => {
-                items(all)
+                collection_items(all)
                     .iter()
                     .for_each(|value| queue.dequeued.entry(value).or_default().push(view));
-                queue.empty.push(view);
+                queue.empty_dequeues.push(view);
             }
             ("drain", _) => return Err(view.op.invalid_op_error("a drain must return a list")),
-            _ => return view.unsupported_op("enqueue, dequeue, drain"),
+            _ => return view.unsupported_op_error("enqueue, dequeue, drain"),
         }
     }
     let ordered = case.options.consistency != Some(Consistency::Eventual);
-    let mut found = queue.excess_dequeues();
-    found.extend(queue.skipped_values(ordered));
+    let mut found = queue.find_excess_dequeues();
+    found.extend(queue.find_skipped_values(ordered));
     if !ordered && found.is_empty() {
         found.extend(
-            queue.undrained_values().map(|finding| Finding { is_permanent: false, ..finding }),
+            queue.find_undrained_values().map(|finding| Finding { is_permanent: false, ..finding }),
         );
     }
     if ordered && found.is_empty() {
-        order::check(queue.tasks(), (&BTreeMap::new(), &Datum::Absent), budget, outcome);
+        order::check_linearizable(
+            queue.linearization_tasks(),
+            (&BTreeMap::new(), &Datum::Absent),
+            budget,
+            outcome,
+        );
     }
-    found.into_iter().for_each(|finding| outcome.add(finding));
+    found.into_iter().for_each(|finding| outcome.add_finding(finding));
     Ok(())
 }
 
-impl<'a> Queue<'a> {
+impl<'a> QueueHistory<'a> {
     /// Finds values that were dequeued more often than they had been enqueued.
-    fn excess_dequeues(&self) -> Vec<Finding> {
-        let wrong = |(value, dequeues): (&&Datum, &Vec<&View<'_>>)| {
+    fn find_excess_dequeues(&self) -> Vec<Finding> {
+        let wrong = |(value, dequeues): (&&Datum, &Vec<&OpView<'_>>)| {
             let enqueued = self.enqueued.get(value).map_or(&[][..], Vec::as_slice);
             let mut dequeues = dequeues.clone();
-            dequeues.sort_by_key(|view| view.end());
-            let short =
-                |i: &usize| enqueued.get(*i).is_none_or(|by| by.op.call > dequeues[*i].end());
+            dequeues.sort_by_key(|view| view.latest_effect_position());
+            let short = |i: &usize| {
+                enqueued.get(*i).is_none_or(|by| by.op.call > dequeues[*i].latest_effect_position())
+            };
             Some(match (0..dequeues.len()).find(short)? {
-                0 => dequeues[0].finding(
+                0 => dequeues[0].make_finding(
                     "unexpected",
-                    format!("{} was dequeued but had not been enqueued", brief(value)),
+                    format!("{} was dequeued but had not been enqueued", abbreviated_edn(value)),
                 ),
                 i => {
-                    let text =
-                        format!("{} was dequeued more often than it was enqueued", brief(value));
+                    let text = format!(
+                        "{} was dequeued more often than it was enqueued",
+                        abbreviated_edn(value)
+                    );
                     Finding {
-                        others: vec![dequeues[i - 1].n],
-                        ..dequeues[i].finding("duplicate", text)
+                        related_ops: vec![dequeues[i - 1].op_index],
+                        ..dequeues[i].make_finding("duplicate", text)
                     }
                 }
             })
@@ -102,21 +110,21 @@ impl<'a> Queue<'a> {
     fn dequeue_window(&self, value: &Datum) -> (i64, i64) {
         match (self.enqueued[value].len(), self.dequeued.get(value)) {
             (2.., _) => (i64::MIN, i64::MAX),
-            (_, Some(dequeues)) => (dequeues[0].op.call, dequeues[0].end()),
-            (_, None) => {
-                (self.indeterminate.first().map_or(i64::MAX, |view| view.op.call), i64::MAX)
-            }
+            (_, Some(dequeues)) => (dequeues[0].op.call, dequeues[0].latest_effect_position()),
+            (_, None) => (
+                self.indeterminate_dequeues.first().map_or(i64::MAX, |view| view.op.call),
+                i64::MAX,
+            ),
         }
     }
 
     /// Finds values that were still queued when a later value was dequeued or the queue was found
     /// empty.
-    fn skipped_values(&self, ordered: bool) -> Vec<Finding> {
-        let enqueued = self
-            .enqueued
-            .iter()
-            .map(|(value, by)| (by[0].end(), self.dequeue_window(value).0, by[0]));
-        let mut stays: Vec<(i64, i64, &View<'_>)> = enqueued.collect();
+    fn find_skipped_values(&self, ordered: bool) -> Vec<Finding> {
+        let enqueued = self.enqueued.iter().map(|(value, by)| {
+            (by[0].latest_effect_position(), self.dequeue_window(value).0, by[0])
+        });
+        let mut stays: Vec<(i64, i64, &OpView<'_>)> = enqueued.collect();
         stays.sort_by_key(|(enqueued, ..)| *enqueued);
         // Running maximum: each entry now holds the value that stays queued longest among those
         // enqueued by its position.
@@ -130,30 +138,37 @@ impl<'a> Queue<'a> {
             (*until > to).then_some(*by)
         };
         let mut found = Vec::new();
-        for view in self.empty.iter().filter(|view| ordered || view.f() == "drain") {
-            let Some(by) =
-                queued_throughout(view.op.call, if ordered { view.end() } else { i64::MAX - 1 })
-            else {
+        for view in self.empty_dequeues.iter().filter(|view| ordered || view.f() == "drain") {
+            let Some(by) = queued_throughout(
+                view.op.call,
+                if ordered { view.latest_effect_position() } else { i64::MAX - 1 },
+            ) else {
                 continue;
             };
             let text = format!(
                 "{} was still in the queue when the queue was found empty",
-                brief(by.input)
+                abbreviated_edn(by.input)
             );
             found.push(Finding {
-                others: vec![by.n],
+                related_ops: vec![by.op_index],
                 is_permanent: ordered,
-                ..view.finding("lost", text)
+                ..view.make_finding("lost", text)
             });
         }
         for (value, dequeues) in self.dequeued.iter().filter(|_| ordered) {
             let Some(own) = self.enqueued.get(value).map(|by| by[0]) else { continue };
-            let Some(by) = queued_throughout(own.op.call, dequeues[0].end()) else { continue };
-            let text =
-                format!("{} was dequeued while {} was ahead of it", brief(value), brief(by.input));
+            let Some(by) = queued_throughout(own.op.call, dequeues[0].latest_effect_position())
+            else {
+                continue;
+            };
+            let text = format!(
+                "{} was dequeued while {} was ahead of it",
+                abbreviated_edn(value),
+                abbreviated_edn(by.input)
+            );
             found.push(Finding {
-                others: vec![by.n, own.n],
-                ..dequeues[0].finding("reordered", text)
+                related_ops: vec![by.op_index, own.op_index],
+                ..dequeues[0].make_finding("reordered", text)
             });
         }
         found
@@ -161,22 +176,23 @@ impl<'a> Queue<'a> {
 
     /// Reports a loss if more values enqueued before the last drain were never dequeued than
     /// indeterminate dequeues can explain.
-    fn undrained_values(&self) -> Option<Finding> {
-        let drain = self.empty.iter().rfind(|view| view.f() == "drain")?;
-        let stays = |(value, by): &(&&Datum, &Vec<&View<'_>>)| {
-            !self.dequeued.contains_key(*value) && by.iter().any(|by| by.end() < drain.op.call)
+    fn find_undrained_values(&self) -> Option<Finding> {
+        let drain = self.empty_dequeues.iter().rfind(|view| view.f() == "drain")?;
+        let stays = |(value, by): &(&&Datum, &Vec<&OpView<'_>>)| {
+            !self.dequeued.contains_key(*value)
+                && by.iter().any(|by| by.latest_effect_position() < drain.op.call)
         };
         let left = self.enqueued.iter().filter(stays).count();
-        let indeterminate = self.indeterminate.len();
+        let indeterminate = self.indeterminate_dequeues.len();
         let text = format!(
             "{left} values were never dequeued, and only {indeterminate} dequeues were indeterminate"
         );
-        let lost =
-            left > indeterminate && self.indeterminate.iter().all(|view| view.f() != "drain");
-        lost.then(|| drain.finding("lost", text))
+        let lost = left > indeterminate
+            && self.indeterminate_dequeues.iter().all(|view| view.f() != "drain");
+        lost.then(|| drain.make_finding("lost", text))
     }
 
-    fn tasks(&self) -> Vec<Task<'a>> {
+    fn linearization_tasks(&self) -> Vec<MapTask<'a>> {
         let mut tasks = Vec::new();
         let mut left = 0;
         for (value, views) in &self.enqueued {
@@ -186,8 +202,8 @@ impl<'a> Queue<'a> {
             for (i, view) in
                 views.iter().filter(|view| dequeued > 0 || view.status == Status::Ok).enumerate()
             {
-                let task = Task::new(view, vec![Step::Enqueue((*value).clone())]);
-                tasks.push(Task { dequeue_interval: self.dequeue_window(value), ..task });
+                let task = MapTask::new(view, vec![MapStep::Enqueue((*value).clone())]);
+                tasks.push(MapTask { dequeue_interval: self.dequeue_window(value), ..task });
                 left += usize::from(i >= dequeued);
             }
         }
@@ -195,18 +211,18 @@ impl<'a> Queue<'a> {
             tasks.extend(
                 views
                     .iter()
-                    .map(|view| Task::new(view, vec![Step::Dequeue(Some((*value).clone()))])),
+                    .map(|view| MapTask::new(view, vec![MapStep::Dequeue(Some((*value).clone()))])),
             );
         }
-        let nothing = || vec![Step::Range(Datum::Absent, Datum::Absent, Vec::new())];
-        tasks.extend(self.empty.iter().map(|view| Task::new(view, nothing())));
+        let nothing = || vec![MapStep::ExpectRange(Datum::Absent, Datum::Absent, Vec::new())];
+        tasks.extend(self.empty_dequeues.iter().map(|view| MapTask::new(view, nothing())));
         // The earliest indeterminate dequeues suffice, since they can take effect whenever later
         // ones can.
-        let times = |view: &'_ &'a View<'a>| {
+        let times = |view: &'_ &'a OpView<'a>| {
             std::iter::repeat_n(*view, if view.f() == "drain" { left } else { 1 })
         };
-        let indeterminate = self.indeterminate.iter().flat_map(times).take(left);
-        tasks.extend(indeterminate.map(|view| Task::new(view, vec![Step::Dequeue(None)])));
+        let indeterminate = self.indeterminate_dequeues.iter().flat_map(times).take(left);
+        tasks.extend(indeterminate.map(|view| MapTask::new(view, vec![MapStep::Dequeue(None)])));
         tasks
     }
 }

@@ -1,4 +1,4 @@
-//! Checks registers, keys, logs and locks, each as a `Part` for the linearizability search. A lock
+//! Checks registers, keys, logs and locks, each as a `Subhistory` for the linearizability search. A lock
 //! is a compare-and-set register that is either free or held. As in Knossos, any process may
 //! release it.
 //!
@@ -7,59 +7,60 @@
 
 use crate::account::legal_results;
 use crate::datum::Datum;
-use crate::history::{Action, Op, Part, Status};
+use crate::history::{Action, Op, Status, Subhistory};
 use crate::judgement::{Failure, first_failure};
-use crate::recorded::edn::pair;
+use crate::recorded::edn::as_pair;
 use crate::recorded::options::Model;
-use crate::recorded::picture::tame;
+use crate::recorded::picture::escape_and_truncate;
 use crate::recorded::precedence::program_order;
-use crate::recorded::view::{Case, NO_ORDER, Outcome, View};
-use crate::ways::{SearchResult, search};
+use crate::recorded::view::{ModelCheckOutcome, NO_LINEARIZATION_TEXT, OpView, ResolvedHistory};
+use crate::ways::{SearchResult, search_linearization};
 
 /// Checks the operations on one object.
-pub(super) fn check(
-    case: &Case<'_>,
-    views: &[View<'_>],
+pub(super) fn check_register(
+    case: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut Outcome,
+    outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
-    let init = match (case.model, case.init(views[0].key)) {
+    let init = match (case.model, case.initial_value(views[0].key)) {
         (Model::Log, Datum::Absent) => Datum::List(Vec::new()),
         (Model::Mutex, _) => Datum::Bool(false),
         (_, init) => init.clone(),
     };
-    let ops = views.iter().map(|view| op(case, view)).collect::<Result<_, _>>()?;
-    let part = Part { key: None, init, ops };
+    let ops = views.iter().map(|view| to_register_op(case, view)).collect::<Result<_, _>>()?;
+    let part = Subhistory { key: None, init, ops };
     let order = program_order(case, views);
-    let reached = match search(&part, &order, budget) {
-        SearchResult::Order(_) => return Ok(()),
+    let reached = match search_linearization(&part, &order, budget) {
+        SearchResult::Linearizable(_) => return Ok(()),
         SearchResult::BudgetExhausted => {
             outcome.budget_exhausted = true;
             return Ok(());
         }
-        SearchResult::None { reached } => reached,
+        SearchResult::NotLinearizable { furthest_position } => furthest_position,
     };
     let (op, at) = first_failure(&part, &order, reached, &mut case.options.budget.clone());
     let failure = Failure { part: 0, op, at };
-    if outcome.findings.iter().any(|known| known.at < failure.at) {
+    if outcome.findings.iter().any(|known| known.first_event < failure.at) {
         return Ok(());
     }
     let possible = legal_results(&part, &order, &failure);
-    let possible: Vec<String> = possible.iter().map(|result| tame(result, 60)).collect();
+    let possible: Vec<String> =
+        possible.iter().map(|result| escape_and_truncate(result, 60)).collect();
     let failing = &views[failure.op];
     let text = match (failing.f(), possible.as_slice()) {
         ("acquire", _) => "the lock was held for the entire operation".to_string(),
         ("release", _) => "the lock was free for the entire operation".to_string(),
-        (_, []) => NO_ORDER.to_string(),
+        (_, []) => NO_LINEARIZATION_TEXT.to_string(),
         (_, [one]) => format!("expected: {one}"),
         (_, many) => format!("expected one of: {}", many.join(" | ")),
     };
-    outcome.add(failing.finding("", text));
+    outcome.add_finding(failing.make_finding("", text));
     Ok(())
 }
 
 /// Converts a recorded operation to an `Op` on its object.
-pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
+pub(super) fn to_register_op(case: &ResolvedHistory<'_>, view: &OpView<'_>) -> Result<Op, String> {
     let known = match case.model {
         Model::Register => "read, write",
         Model::CasRegister => "read, write, cas",
@@ -68,7 +69,7 @@ pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
         _ => "get, put, append, delete, cas, read, write, range",
     };
     if !known.split(", ").any(|f| f == view.f()) {
-        return view.unsupported_op(known);
+        return view.unsupported_op_error(known);
     }
     let log = case.model == Model::Log;
     let action = match view.f() {
@@ -81,7 +82,7 @@ pub(super) fn op(case: &Case<'_>, view: &View<'_>) -> Result<Op, String> {
         "delete" => Action::Write(Datum::Absent),
         "append" => Action::Append(view.input.clone(), None),
         "cas" => {
-            let (old, new) = pair(view.input)
+            let (old, new) = as_pair(view.input)
                 .ok_or_else(|| view.op.invalid_op_error("a cas must take [old new]"))?;
             let compared = view.status == Status::Fail && case.options.failed_cas_compared;
             let done = !compared && view.output != Some(&Datum::Bool(false));

@@ -10,49 +10,52 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::txn::{self, MAX_FAN_OUT, MicroOp};
+use super::txn::{self, MAX_UNORDERED_WRITERS, MicroOp};
 use crate::datum::Datum;
 use crate::history::Status;
-use crate::recorded::cycle::{Edge, Kind};
-use crate::recorded::edn::brief;
+use crate::recorded::cycle::{DependencyEdge, DependencyKind};
+use crate::recorded::edn::abbreviated_edn;
 use crate::recorded::options::Consistency;
-use crate::recorded::view::{Case, Finding, Outcome, View};
+use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
 
 /// The transactions that wrote or read one value of a key.
 #[derive(Default)]
-struct Version<'a> {
+struct RegisterVersion<'a> {
     /// Each writer, and whether this was its last write to the key.
     writers: Vec<(usize, bool)>,
     readers: Vec<usize>,
     /// Each transaction that read this value and then wrote the key, with the value it wrote.
-    next: Vec<(usize, &'a Datum)>,
+    overwriters: Vec<(usize, &'a Datum)>,
 }
 
-type Key<'a> = BTreeMap<&'a Datum, Version<'a>>;
+type VersionsByValue<'a> = BTreeMap<&'a Datum, RegisterVersion<'a>>;
 
 /// Checks rw-register transactions.
-pub(super) fn check(
-    case: &Case<'_>,
-    views: &[View<'_>],
-    outcome: &mut Outcome,
+pub(super) fn check_rw_register(
+    case: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
+    outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
-    let mut keys: BTreeMap<&Datum, Key<'_>> = BTreeMap::new();
+    let mut keys: BTreeMap<&Datum, VersionsByValue<'_>> = BTreeMap::new();
     for (by, view) in views.iter().enumerate() {
-        let mut steps = txn::steps(view, &["w", "write"])?;
+        let mut steps = txn::parse_micro_ops(view, &["w", "write"])?;
         steps.retain(|step| {
-            step.writes || *step.value != Datum::Absent || !case.options.nil_reads_any
+            step.is_write || *step.value != Datum::Absent || !case.options.nil_reads_any
         });
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {
             if let Some(inconsistent) =
-                record_steps(case, by, steps, keys.entry(steps[0].key).or_default())
+                record_micro_ops(case, by, steps, keys.entry(steps[0].key).or_default())
             {
-                let key = brief(inconsistent.key);
-                let value = brief(inconsistent.value);
+                let key = abbreviated_edn(inconsistent.key);
+                let value = abbreviated_edn(inconsistent.value);
                 let text = format!(
                     "key {key}: the transaction read {value}, which contradicts its own operations"
                 );
-                outcome.add(Finding { others: vec![view.n], ..view.finding("internal", text) });
+                outcome.add_finding(Finding {
+                    related_ops: vec![view.op_index],
+                    ..view.make_finding("internal", text)
+                });
             }
         }
     }
@@ -61,51 +64,53 @@ pub(super) fn check(
     let mut timed = Vec::new();
     let not_failed = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     for (name, key) in &keys {
-        let init = case.init(Some(name));
-        let times = |(value, version): (&&Datum, &Version<'_>)| {
+        let init = case.initial_value(Some(name));
+        let times = |(value, version): (&&Datum, &RegisterVersion<'_>)| {
             version.writers.iter().filter(not_failed).count() + usize::from(*value == init)
         };
         if key.iter().map(times).any(|times| times > 1) {
-            outcome.unknown = true;
-            outcome.remark(txn::REPEATED);
+            outcome.is_inconclusive = true;
+            outcome.add_remark(txn::REPEATED_VALUE_NOTE);
             continue;
         }
         for (value, version) in key {
-            let updaters = version.next.iter().map(|(by, _)| *by);
-            let lost = txn::lost_update(views, txn::level(case), (name, value), updaters);
-            lost.into_iter().for_each(|finding| outcome.add(finding));
+            let updaters = version.overwriters.iter().map(|(by, _)| *by);
+            let lost =
+                txn::find_lost_update(views, txn::consistency_level(case), (name, value), updaters);
+            lost.into_iter().for_each(|finding| outcome.add_finding(finding));
         }
-        let written = link(views, (name, init), key, (&mut nodes, &mut edges), outcome);
-        if txn::level(case) == Consistency::Linearizable {
-            link_by_real_time(views, (name, init), key, &written, &mut timed);
+        let written =
+            add_dependency_edges(views, (name, init), key, (&mut nodes, &mut edges), outcome);
+        if txn::consistency_level(case) == Consistency::Linearizable {
+            add_timed_version_edges(views, (name, init), key, &written, &mut timed);
         }
     }
-    txn::cycles(case, views, nodes, edges, timed, outcome);
+    txn::report_cycles(case, views, nodes, edges, timed, outcome);
     Ok(())
 }
 
 /// Records one transaction's micro-operations on one key. Returns the first internally inconsistent
 /// read, if any.
-fn record_steps<'a>(
-    case: &Case<'_>,
+fn record_micro_ops<'a>(
+    case: &ResolvedHistory<'_>,
     by: usize,
     steps: &[MicroOp<'a>],
-    key: &mut Key<'a>,
+    key: &mut VersionsByValue<'a>,
 ) -> Option<MicroOp<'a>> {
-    let last = steps.iter().rposition(|step| step.writes);
+    let last = steps.iter().rposition(|step| step.is_write);
     let mut wrote = false;
     let mut inconsistent = None;
     let mut known: Option<&Datum> = None;
     for (i, step) in steps.iter().enumerate() {
         let before = known.replace(step.value);
-        let may_change = !wrote && txn::level(case) == Consistency::ReadCommitted;
-        if step.writes {
+        let may_change = !wrote && txn::consistency_level(case) == Consistency::ReadCommitted;
+        if step.is_write {
             wrote = true;
             key.entry(step.value).or_default().writers.push((by, last == Some(i)));
         } else if before.is_none() || may_change {
             let version = key.entry(step.value).or_default();
             version.readers.push(by);
-            version.next.extend(last.map(|last| (by, steps[last].value)));
+            version.overwriters.extend(last.map(|last| (by, steps[last].value)));
         } else if before != known {
             inconsistent = inconsistent.or(Some(*step));
         }
@@ -115,22 +120,29 @@ fn record_steps<'a>(
 
 /// Adds the dependency edges of a key whose initial value is `init`. Returns each installed value
 /// with its writer.
-fn link<'a>(
-    views: &[View<'_>],
+fn add_dependency_edges<'a>(
+    views: &[OpView<'_>],
     (name, init): (&'a Datum, &Datum),
-    key: &Key<'a>,
-    (nodes, edges): (&mut usize, &mut Vec<Edge<'a>>),
-    outcome: &mut Outcome,
+    key: &VersionsByValue<'a>,
+    (nodes, edges): (&mut usize, &mut Vec<DependencyEdge<'a>>),
+    outcome: &mut ModelCheckOutcome,
 ) -> Vec<(usize, &'a Datum)> {
     let not_failed = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
-    let mut edge =
-        |kind, (from, x), (to, y)| edges.push(Edge { from, to, kind, about: [name, x, y] });
+    let mut edge = |kind, (from, x), (to, y)| {
+        edges.push(DependencyEdge { from, to, kind, key_and_values: [name, x, y] })
+    };
     let mut written = Vec::new();
     for (&value, version) in key.iter().filter(|(value, _)| **value != init) {
         let mut report = |anomaly, reader: usize, by: usize, why: &str| {
-            let text = format!("key {}: the transaction read {}, {why}", brief(name), brief(value));
-            outcome
-                .add(Finding { others: vec![views[by].n], ..views[reader].finding(anomaly, text) });
+            let text = format!(
+                "key {}: the transaction read {}, {why}",
+                abbreviated_edn(name),
+                abbreviated_edn(value)
+            );
+            outcome.add_finding(Finding {
+                related_ops: vec![views[by].op_index],
+                ..views[reader].make_finding(anomaly, text)
+            });
         };
         let writer = version.writers.iter().find(not_failed).or(version.writers.first());
         let by = match (writer, version.readers.first()) {
@@ -150,7 +162,7 @@ fn link<'a>(
                 by
             }
             (None, Some(_)) => {
-                outcome.remark(
+                outcome.add_remark(
                     "values that were read but that no transaction wrote (not treated as \
                      anomalies)",
                 );
@@ -159,37 +171,40 @@ fn link<'a>(
             }
         };
         written.push((by, value));
-        version.next.iter().for_each(|next| edge(Kind::Ww, (by, value), *next));
+        version.overwriters.iter().for_each(|next| edge(DependencyKind::Ww, (by, value), *next));
         for reader in &version.readers {
-            edge(Kind::Wr, (by, value), (*reader, value));
+            edge(DependencyKind::Wr, (by, value), (*reader, value));
             version
-                .next
+                .overwriters
                 .iter()
-                .take(MAX_FAN_OUT)
-                .for_each(|next| edge(Kind::Rw, (*reader, value), *next));
+                .take(MAX_UNORDERED_WRITERS)
+                .for_each(|next| edge(DependencyKind::Rw, (*reader, value), *next));
         }
     }
     let Some((&init, first)) = key.get_key_value(init) else { return written };
     written.sort_unstable();
     for reader in &first.readers {
-        written.iter().take(MAX_FAN_OUT).for_each(|next| edge(Kind::Rw, (*reader, init), *next));
+        written
+            .iter()
+            .take(MAX_UNORDERED_WRITERS)
+            .for_each(|next| edge(DependencyKind::Rw, (*reader, init), *next));
     }
     written
 }
 
 /// Orders the values of a key by real time: `x` precedes `y` if a transaction that wrote or read `x`
 /// completed before one that wrote or read `y` was invoked.
-fn link_by_real_time<'a>(
-    views: &[View<'_>],
+fn add_timed_version_edges<'a>(
+    views: &[OpView<'_>],
     (name, init): (&'a Datum, &Datum),
-    key: &Key<'a>,
+    key: &VersionsByValue<'a>,
     written: &[(usize, &'a Datum)],
-    edges: &mut Vec<Edge<'a>>,
+    edges: &mut Vec<DependencyEdge<'a>>,
 ) {
     // Per value: the first completion and the last invocation of the transactions that wrote or read it.
     let span = |(by, value): &(usize, &Datum)| {
         let users = key[value].readers.iter().chain([by]).filter_map(|op| views.get(*op));
-        let first_end = users.clone().map(View::end).min().unwrap_or(i64::MAX);
+        let first_end = users.clone().map(OpView::latest_effect_position).min().unwrap_or(i64::MAX);
         (first_end, users.map(|view| view.op.call).max().unwrap_or(i64::MIN))
     };
     let spans: Vec<(i64, i64)> = written.iter().map(span).collect();
@@ -205,15 +220,18 @@ fn link_by_real_time<'a>(
         while let Some(i) = by_last_call.pop_if(|i| spans[*i].1 > first_end) {
             later.insert((spans[i].0, i));
         }
-        let mut next =
-            later.iter().map(|(_, i)| *i).filter(|i| written[*i].1 != x).take(MAX_FAN_OUT);
+        let mut next = later
+            .iter()
+            .map(|(_, i)| *i)
+            .filter(|i| written[*i].1 != x)
+            .take(MAX_UNORDERED_WRITERS);
         let Some(first) = next.next() else { continue };
         // A value that follows `first` is reached through it.
         for i in next.filter(|i| spans[*i].1 < spans[first].0).chain([first]) {
             let (to, y) = written[i];
-            let edge = |kind, from| Edge { from, to, kind, about: [name, x, y] };
-            edges.extend(writer.map(|from| edge(Kind::Ww, from)));
-            edges.extend(key[x].readers.iter().map(|from| edge(Kind::Rw, *from)));
+            let edge = |kind, from| DependencyEdge { from, to, kind, key_and_values: [name, x, y] };
+            edges.extend(writer.map(|from| edge(DependencyKind::Ww, from)));
+            edges.extend(key[x].readers.iter().map(|from| edge(DependencyKind::Rw, *from)));
         }
     }
 }

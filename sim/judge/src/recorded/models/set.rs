@@ -12,99 +12,110 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::datum::Datum;
 use crate::history::Status;
-use crate::recorded::edn::{brief, items};
+use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::options::Consistency;
-use crate::recorded::order::{self, Step, Task};
-use crate::recorded::view::{Case, Finding, Outcome, View};
+use crate::recorded::order::{self, MapStep, MapTask};
+use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
 
 /// An index of the adds and reads of one set.
 struct SetIndex<'a> {
     /// When each element's first add was invoked.
-    first_add: BTreeMap<&'a Datum, i64>,
+    first_add_invoked_at: BTreeMap<&'a Datum, i64>,
     /// When each element became known, and through which operation, earliest first.
-    known: Vec<(i64, usize, &'a Datum)>,
+    known_present_at: Vec<(i64, usize, &'a Datum)>,
     /// When the last read that returned each element completed.
-    last_read: BTreeMap<&'a Datum, i64>,
-    reads: Vec<(&'a View<'a>, BTreeSet<&'a Datum>)>,
+    last_seen_at: BTreeMap<&'a Datum, i64>,
+    reads: Vec<(&'a OpView<'a>, BTreeSet<&'a Datum>)>,
 }
 
-fn index_set<'a>(case: &Case<'_>, views: &'a [View<'a>]) -> Result<SetIndex<'a>, String> {
-    let mut first_add = BTreeMap::new();
+fn index_set<'a>(
+    case: &ResolvedHistory<'_>,
+    views: &'a [OpView<'a>],
+) -> Result<SetIndex<'a>, String> {
+    let mut first_add_invoked_at = BTreeMap::new();
     let mut known: BTreeMap<&Datum, (i64, usize)> = BTreeMap::new();
-    let mut last_read: BTreeMap<&Datum, i64> = BTreeMap::new();
+    let mut last_seen_at: BTreeMap<&Datum, i64> = BTreeMap::new();
     let mut reads = Vec::new();
     for view in views {
         let elements = match (view.f(), view.output) {
             ("add" | "broadcast", _) if view.status == Status::Fail => continue,
             ("add" | "broadcast", _) => {
-                first_add.entry(view.input).or_insert(view.op.call);
+                first_add_invoked_at.entry(view.input).or_insert(view.op.call);
                 std::slice::from_ref(view.input)
             }
             ("read", None) => continue,
             ("read", Some(Datum::Absent)) if case.options.nil_reads_any => continue,
             ("read", Some(found @ (Datum::List(_) | Datum::Absent))) => {
-                reads.push((view, items(found).iter().collect::<BTreeSet<&Datum>>()));
-                for element in items(found) {
-                    let last = last_read.entry(element).or_default();
-                    *last = view.end().max(*last);
+                reads.push((view, collection_items(found).iter().collect::<BTreeSet<&Datum>>()));
+                for element in collection_items(found) {
+                    let last = last_seen_at.entry(element).or_default();
+                    *last = view.latest_effect_position().max(*last);
                 }
-                items(found)
+                collection_items(found)
             }
             ("read", _) => {
                 return Err(view.op.invalid_op_error("a set read must return a collection"));
             }
-            _ => return view.unsupported_op("add, read"),
+            _ => return view.unsupported_op_error("add, read"),
         };
         for element in elements {
-            let since = known.entry(element).or_insert((view.end(), view.n));
-            *since = (view.end(), view.n).min(*since);
+            let since =
+                known.entry(element).or_insert((view.latest_effect_position(), view.op_index));
+            *since = (view.latest_effect_position(), view.op_index).min(*since);
         }
     }
-    let mut known: Vec<_> =
+    let mut known_present_at: Vec<_> =
         known.into_iter().map(|(element, (at, by))| (at, by, element)).collect();
-    known.sort();
-    Ok(SetIndex { first_add, known, last_read, reads })
+    known_present_at.sort();
+    Ok(SetIndex { first_add_invoked_at, known_present_at, last_seen_at, reads })
 }
 
 /// Checks the history of one set.
-pub(super) fn check(
-    case: &Case<'_>,
-    views: &[View<'_>],
+pub(super) fn check_set(
+    case: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut Outcome,
+    outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
     let linearizable = case.options.consistency == Some(Consistency::Linearizable);
-    let SetIndex { first_add, known, last_read, reads } = index_set(case, views)?;
+    let SetIndex { first_add_invoked_at, known_present_at, last_seen_at, reads } =
+        index_set(case, views)?;
     let before = outcome.findings.len();
     for (i, (view, found)) in reads.iter().enumerate() {
-        if let Some(unexpected) =
-            found.iter().find(|e| first_add.get(**e).is_none_or(|at| *at > view.end()))
-        {
-            outcome.add(
-                view.finding(
-                    "unexpected",
-                    format!("{} was read but never added", brief(unexpected)),
-                ),
-            );
+        if let Some(unexpected) = found.iter().find(|e| {
+            first_add_invoked_at.get(**e).is_none_or(|at| *at > view.latest_effect_position())
+        }) {
+            outcome.add_finding(view.make_finding(
+                "unexpected",
+                format!("{} was read but never added", abbreviated_edn(unexpected)),
+            ));
         }
         let mut seen = BTreeSet::new();
-        let listed = view.output.map_or(&[][..], items);
+        let listed = view.output.map_or(&[][..], collection_items);
         if listed.len() > found.len()
             && let Some(twice) = listed.iter().find(|element| !seen.insert(*element))
         {
-            outcome.add(view.finding("duplicate", format!("{} was read twice", brief(twice))));
+            outcome.add_finding(
+                view.make_finding(
+                    "duplicate",
+                    format!("{} was read twice", abbreviated_edn(twice)),
+                ),
+            );
         }
-        let expected = known.iter().take_while(|(at, ..)| *at < view.op.call);
+        let expected = known_present_at.iter().take_while(|(at, ..)| *at < view.op.call);
         let mut missing = expected.filter(|(.., element)| !found.contains(element));
         let Some((_, by, element)) = missing.clone().next() else { continue };
         let gone =
-            |(.., element): &&(i64, usize, &Datum)| last_read.get(element) < Some(&view.op.call);
+            |(.., element): &&(i64, usize, &Datum)| last_seen_at.get(element) < Some(&view.op.call);
         if linearizable {
             let text = format!(
                 "stale read: {} was added before this read but is missing from it",
-                brief(element)
+                abbreviated_edn(element)
             );
-            outcome.add(Finding { others: vec![*by], ..view.finding("stale", text) });
+            outcome.add_finding(Finding {
+                related_ops: vec![*by],
+                ..view.make_finding("stale", text)
+            });
         } else if let Some((_, by, element)) =
             (i + 1 == reads.len()).then(|| missing.find(gone)).flatten()
         {
@@ -112,32 +123,43 @@ pub(super) fn check(
             let more = if more > 0 { format!(" (and {more} more)") } else { String::new() };
             let text = format!(
                 "{} was in the set but is missing from the last read{more}",
-                brief(element)
+                abbreviated_edn(element)
             );
-            outcome.add(Finding {
-                others: vec![*by],
+            outcome.add_finding(Finding {
+                related_ops: vec![*by],
                 is_permanent: false,
-                ..view.finding("lost", text)
+                ..view.make_finding("lost", text)
             });
         } else {
-            outcome.remark("stale reads, which `--consistency linearizable` forbids");
+            outcome.add_remark("stale reads, which `--consistency linearizable` forbids");
         }
     }
     if reads.is_empty() {
-        outcome.remark("sets that were never read");
+        outcome.add_remark("sets that were never read");
     } else if linearizable && outcome.findings.len() == before {
-        order::check(tasks(views, &reads), (&BTreeMap::new(), &Datum::Absent), budget, outcome);
+        order::check_linearizable(
+            linearization_tasks(views, &reads),
+            (&BTreeMap::new(), &Datum::Absent),
+            budget,
+            outcome,
+        );
     }
     Ok(())
 }
 
-fn tasks<'a>(views: &[View<'a>], reads: &[(&View<'a>, BTreeSet<&Datum>)]) -> Vec<Task<'a>> {
+fn linearization_tasks<'a>(
+    views: &[OpView<'a>],
+    reads: &[(&OpView<'a>, BTreeSet<&Datum>)],
+) -> Vec<MapTask<'a>> {
     let adds = views.iter().filter(|view| view.f() != "read" && view.status != Status::Fail);
-    let adds =
-        adds.map(|view| Task::new(view, vec![Step::Put(view.input.clone(), Datum::Bool(true))]));
+    let adds = adds
+        .map(|view| MapTask::new(view, vec![MapStep::Put(view.input.clone(), Datum::Bool(true))]));
     let reads = reads.iter().map(|(view, found)| {
         let found = found.iter().map(|element| ((*element).clone(), Datum::Bool(true)));
-        Task::new(view, vec![Step::Range(Datum::Absent, Datum::Absent, found.collect())])
+        MapTask::new(
+            view,
+            vec![MapStep::ExpectRange(Datum::Absent, Datum::Absent, found.collect())],
+        )
     });
     adds.chain(reads).collect()
 }

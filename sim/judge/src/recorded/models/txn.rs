@@ -8,29 +8,33 @@
 
 use crate::datum::Datum;
 use crate::history::Status;
-use crate::recorded::cycle::{Edge, Kind, forbidden};
-use crate::recorded::edn::{brief, items, word};
+use crate::recorded::cycle::{DependencyEdge, DependencyKind, find_forbidden_cycles};
+use crate::recorded::edn::{abbreviated_edn, collection_items, symbol_text};
 use crate::recorded::options::{Consistency, Model};
-use crate::recorded::view::{Case, Finding, Outcome, View};
+use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
 
 /// The maximum number of a key's unordered writers that get an edge from a reader that saw none of
 /// them.
-pub(super) const MAX_FAN_OUT: usize = 32;
+pub(super) const MAX_UNORDERED_WRITERS: usize = 32;
 /// The note for a skipped key.
-pub(super) const REPEATED: &str = "keys skipped because the same value was written to them twice";
+pub(super) const REPEATED_VALUE_NOTE: &str =
+    "keys skipped because the same value was written to them twice";
 /// The maximum number of a cycle's edges to report.
 const MAX_REPORTED_EDGES: usize = 24;
 
 /// A micro-operation of a transaction.
 #[derive(Clone, Copy)]
 pub(super) struct MicroOp<'a> {
-    pub writes: bool,
+    pub is_write: bool,
     pub key: &'a Datum,
     pub value: &'a Datum,
 }
 
 /// Returns a transaction's micro-operations, or only its writes if it has no response.
-pub(super) fn steps<'a>(view: &View<'a>, writing: &[&str]) -> Result<Vec<MicroOp<'a>>, String> {
+pub(super) fn parse_micro_ops<'a>(
+    view: &OpView<'a>,
+    writing: &[&str],
+) -> Result<Vec<MicroOp<'a>>, String> {
     let wrong = || {
         view.op.invalid_op_error(&format!(
             "micro-operations must be [:r key value] or [:{} key value]",
@@ -41,11 +45,11 @@ pub(super) fn steps<'a>(view: &View<'a>, writing: &[&str]) -> Result<Vec<MicroOp
     let Datum::List(all) = response.unwrap_or(view.input) else { return Err(wrong()) };
     let mut steps = Vec::new();
     for step in all {
-        let [f, key, value] = items(step) else { return Err(wrong()) };
-        match word(f) {
+        let [f, key, value] = collection_items(step) else { return Err(wrong()) };
+        match symbol_text(f) {
             Some("r" | "read") if response.is_none() => {}
-            Some("r" | "read") => steps.push(MicroOp { writes: false, key, value }),
-            Some(f) if writing.contains(&f) => steps.push(MicroOp { writes: true, key, value }),
+            Some("r" | "read") => steps.push(MicroOp { is_write: false, key, value }),
+            Some(f) if writing.contains(&f) => steps.push(MicroOp { is_write: true, key, value }),
             _ => return Err(wrong()),
         }
     }
@@ -53,19 +57,19 @@ pub(super) fn steps<'a>(view: &View<'a>, writing: &[&str]) -> Result<Vec<MicroOp
 }
 
 /// Returns the consistency level to check.
-pub(super) fn level(case: &Case<'_>) -> Consistency {
+pub(super) fn consistency_level(case: &ResolvedHistory<'_>) -> Consistency {
     case.options.consistency.unwrap_or(Consistency::Serializable)
 }
 
 /// Describes which properties are checked and which are not.
-pub(super) fn describe_checks(case: &Case<'_>) -> String {
-    let (checked, not) = match level(case) {
+pub(super) fn describe_checks(case: &ResolvedHistory<'_>) -> String {
+    let (checked, not) = match consistency_level(case) {
         Consistency::Linearizable => ("strict serializability (G0 to G2, with real time)", None),
         Consistency::SnapshotIsolation => ("snapshot isolation (all but G2)", Some("real time")),
         Consistency::ReadCommitted => ("read committed (G0, G1a, G1b, G1c)", Some("real time")),
         _ => ("serializability (G0 to G2)", Some("real time")),
     };
-    let blind = match level(case) {
+    let blind = match consistency_level(case) {
         Consistency::Linearizable => "the order of concurrent blind writes",
         _ => "the order of blind writes",
     };
@@ -80,42 +84,50 @@ pub(super) fn describe_checks(case: &Case<'_>) -> String {
 
 /// Detects a lost update: two transactions read the same value of a key and then both wrote to it.
 /// This needs neither a cycle nor a version order.
-pub(super) fn lost_update(
-    views: &[View<'_>],
+pub(super) fn find_lost_update(
+    views: &[OpView<'_>],
     level: Consistency,
     (key, value): (&Datum, &Datum),
     updaters: impl Iterator<Item = usize>,
 ) -> Option<Finding> {
-    let mut updaters: Vec<&View<'_>> = updaters.map(|by| &views[by]).collect();
+    let mut updaters: Vec<&OpView<'_>> = updaters.map(|by| &views[by]).collect();
     updaters.sort_by_key(|view| view.ret);
-    updaters.dedup_by_key(|view| view.n);
+    updaters.dedup_by_key(|view| view.op_index);
     let [first, second, ..] = updaters[..] else { return None };
-    let key = brief(key);
-    let value = brief(value);
-    let other = first.op.name();
+    let key = abbreviated_edn(key);
+    let value = abbreviated_edn(value);
+    let other = first.op.display_id();
     let text =
         format!("key {key}: this transaction and op {other} both read {value} and both updated it");
-    let finding = Finding { others: vec![first.n], ..second.finding("lost-update", text) };
+    let finding =
+        Finding { related_ops: vec![first.op_index], ..second.make_finding("lost-update", text) };
     (level != Consistency::ReadCommitted).then_some(finding)
 }
 
 /// Adds an edge from each transaction to those invoked after it completed, omitting transitive
 /// edges.
-fn add_real_time_edges(views: &[View<'_>], edges: &mut Vec<Edge<'_>>) {
+fn add_real_time_edges(views: &[OpView<'_>], edges: &mut Vec<DependencyEdge<'_>>) {
     let happened = views.iter().enumerate().filter(|(_, view)| view.status != Status::Fail);
-    let mut events: Vec<(i64, usize)> =
-        happened.flat_map(|(i, view)| [(view.op.call, i), (view.end(), i)]).collect();
+    let mut events: Vec<(i64, usize)> = happened
+        .flat_map(|(i, view)| [(view.op.call, i), (view.latest_effect_position(), i)])
+        .collect();
     events.sort_unstable();
     // The frontier: completed transactions that no other completed transaction follows in real
     // time.
     let mut latest: Vec<usize> = Vec::new();
     for (at, to) in events.into_iter().filter(|(at, _)| *at != i64::MAX) {
         if at == views[to].op.call {
-            let about = [&Datum::Absent; 3];
-            let some = latest.iter().rev().take(8 * MAX_FAN_OUT);
-            edges.extend(some.map(|from| Edge { from: *from, to, kind: Kind::Rt, about }));
+            let key_and_values = [&Datum::Absent; 3];
+            let some = latest.iter().rev().take(8 * MAX_UNORDERED_WRITERS);
+            edges.extend(some.map(|from| DependencyEdge {
+                from: *from,
+                to,
+                kind: DependencyKind::Rt,
+                key_and_values,
+            }));
         } else {
-            let covered = latest.partition_point(|from| views[*from].end() < views[to].op.call);
+            let covered = latest
+                .partition_point(|from| views[*from].latest_effect_position() < views[to].op.call);
             latest.drain(..covered);
             latest.push(to);
         }
@@ -123,7 +135,7 @@ fn add_real_time_edges(views: &[View<'_>], edges: &mut Vec<Edge<'_>>) {
 }
 
 /// The name of an anomaly whose cycle depends on real time.
-fn with_real_time(anomaly: &'static str) -> &'static str {
+fn realtime_anomaly_name(anomaly: &'static str) -> &'static str {
     match anomaly {
         "G0" => "G0-realtime",
         "G1c" => "G1c-realtime",
@@ -137,57 +149,57 @@ fn with_real_time(anomaly: &'static str) -> &'static str {
 /// Reports the forbidden cycles. Nodes past the end of `views` are writers missing from the
 /// history. `timed` holds the `ww` and `rw` edges inferred from real time. They are used only if
 /// the other edges form no forbidden cycle.
-pub(super) fn cycles<'a>(
-    case: &Case<'_>,
-    views: &[View<'_>],
+pub(super) fn report_cycles<'a>(
+    case: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
     nodes: usize,
-    mut edges: Vec<Edge<'a>>,
-    timed: Vec<Edge<'a>>,
-    outcome: &mut Outcome,
+    mut edges: Vec<DependencyEdge<'a>>,
+    timed: Vec<DependencyEdge<'a>>,
+    outcome: &mut ModelCheckOutcome,
 ) {
-    if level(case) == Consistency::Linearizable {
+    if consistency_level(case) == Consistency::Linearizable {
         add_real_time_edges(views, &mut edges);
     }
     let name = |node: usize| {
         views
             .get(node)
-            .map_or("an unknown writer".to_string(), |view| format!("op {}", view.op.name()))
+            .map_or("an unknown writer".to_string(), |view| format!("op {}", view.op.display_id()))
     };
     let wrote = if case.model == Model::ListAppend { "appended" } else { "wrote" };
-    let describe_edge = |edge: &Edge<'_>| {
+    let describe_edge = |edge: &DependencyEdge<'_>| {
         let a = name(edge.from);
         let b = name(edge.to);
-        let [key, x, y] = edge.about.map(brief);
+        let [key, x, y] = edge.key_and_values.map(abbreviated_edn);
         match edge.kind {
-            Kind::Ww => format!("ww  key {key}: {a} {wrote} {x} before {b} {wrote} {y}"),
-            Kind::Wr => format!("wr  key {key}: {a} {wrote} {x} before {b} read {y}"),
-            Kind::Rw => format!("rw  key {key}: {a} read {x} before {b} {wrote} {y}"),
-            Kind::Rt => format!("rt  {a} returned before {b} was called"),
+            DependencyKind::Ww => format!("ww  key {key}: {a} {wrote} {x} before {b} {wrote} {y}"),
+            DependencyKind::Wr => format!("wr  key {key}: {a} {wrote} {x} before {b} read {y}"),
+            DependencyKind::Rw => format!("rw  key {key}: {a} read {x} before {b} {wrote} {y}"),
+            DependencyKind::Rt => format!("rt  {a} returned before {b} was called"),
         }
     };
-    let mut found = forbidden(nodes, &edges, level(case));
+    let mut found = find_forbidden_cycles(nodes, &edges, consistency_level(case));
     if found.is_empty() && !timed.is_empty() {
         edges.extend(timed);
-        found = forbidden(nodes, &edges, level(case));
+        found = find_forbidden_cycles(nodes, &edges, consistency_level(case));
         // A stale read orders two writes both ways. The cycle through the reader explains it better.
         if found.len() > 1 {
             found.retain(|(anomaly, _)| !anomaly.starts_with("G0"));
         }
-        found.iter_mut().for_each(|(anomaly, _)| *anomaly = with_real_time(anomaly));
+        found.iter_mut().for_each(|(anomaly, _)| *anomaly = realtime_anomaly_name(anomaly));
     }
     for (anomaly, cycle) in found {
         let members = || cycle.iter().filter_map(|edge| views.get(edge.from));
         let Some(last) = members().max_by_key(|view| view.ret) else { continue };
         let head = format!("a cycle of {} transactions, each before the next", cycle.len());
         let mut finding = Finding {
-            others: members().map(|view| view.n).collect(),
-            ..last.finding(anomaly, head)
+            related_ops: members().map(|view| view.op_index).collect(),
+            ..last.make_finding(anomaly, head)
         };
-        finding.lines.extend(cycle.iter().take(MAX_REPORTED_EDGES).map(describe_edge));
-        finding.lines.extend(
+        finding.message_lines.extend(cycle.iter().take(MAX_REPORTED_EDGES).map(describe_edge));
+        finding.message_lines.extend(
             (cycle.len() > MAX_REPORTED_EDGES)
                 .then(|| format!("and {} more", cycle.len() - MAX_REPORTED_EDGES)),
         );
-        outcome.add(finding);
+        outcome.add_finding(finding);
     }
 }

@@ -7,25 +7,25 @@ use proptest::prelude::*;
 use super::*;
 
 /// A predicate that decides whether a case fails, given the operations that it issues.
-type FailsFn<'a> = &'a dyn Fn(&Case, &BTreeSet<Op>) -> bool;
+type FailurePredicate<'a> = &'a dyn Fn(&ShrinkCase, &BTreeSet<Op>) -> bool;
 
 /// A judge that evaluates a predicate instead of running a simulation, and counts its runs.
 struct FakeJudge<'a> {
-    fails: FailsFn<'a>,
-    width: usize,
+    failure_predicate: FailurePredicate<'a>,
+    concurrency: usize,
     runs: usize,
-    budget: usize,
+    runs_max: usize,
 }
 
 impl<'a> FakeJudge<'a> {
-    fn new(fails: FailsFn<'a>, width: usize) -> FakeJudge<'a> {
-        FakeJudge { fails, width, runs: 0, budget: 100_000 }
+    fn new(failure_predicate: FailurePredicate<'a>, concurrency: usize) -> FakeJudge<'a> {
+        FakeJudge { failure_predicate, concurrency, runs: 0, runs_max: 100_000 }
     }
 
-    fn evaluate(&self, case: &Case) -> Option<FailingCase> {
+    fn evaluate(&self, case: &ShrinkCase) -> Option<FailingCase> {
         let is_issued = |op: &Op| !case.plan.mask.skips(op.0, op.1);
         let asked: BTreeSet<Op> = (0..200).map(|op| (op % 7, op)).filter(is_issued).collect();
-        (self.fails)(case, &asked).then(|| FailingCase {
+        (self.failure_predicate)(case, &asked).then(|| FailingCase {
             case: case.clone(),
             asked,
             load: case.plan.load.unwrap_or(1_000_000_000),
@@ -35,26 +35,26 @@ impl<'a> FakeJudge<'a> {
     }
 
     /// Shrinks a plan that consists of these faults.
-    fn shrink_faults(&mut self, exact: Vec<Fired>) -> FailingCase {
+    fn shrink_faults(&mut self, exact: Vec<FiredFault>) -> FailingCase {
         let plan = Plan { exact, ..Plan::default() };
-        let start = self.evaluate(&Case { plan, weave: 0 }).expect("the original fails");
+        let start = self.evaluate(&ShrinkCase { plan, weave: 0 }).expect("the original fails");
         shrink(start, self)
     }
 }
 
-impl Judge for FakeJudge<'_> {
+impl ShrinkJudge for FakeJudge<'_> {
     fn width(&self) -> usize {
-        self.width
+        self.concurrency
     }
 
-    fn judge(&mut self, cases: &[Case]) -> Option<Vec<Option<FailingCase>>> {
+    fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>> {
         self.runs += cases.len();
-        (self.runs <= self.budget).then(|| cases.iter().map(|case| self.evaluate(case)).collect())
+        (self.runs <= self.runs_max).then(|| cases.iter().map(|case| self.evaluate(case)).collect())
     }
 
     /// Returns a trigger for each fault whose recorded trigger has not been cleared.
-    fn events(&mut self, case: &Case) -> Vec<(usize, When)> {
-        let event = |line: &Fired| {
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+        let event = |line: &FiredFault| {
             let word = line.trigger.split_once(" #")?.0.to_string();
             let on = Some("n2".to_string());
             Some(When::Event { word, on, nth: 3, after: 1_234_567 })
@@ -66,24 +66,24 @@ impl Judge for FakeJudge<'_> {
     fn improved(&mut self, _: &'static str, _: &FailingCase) {}
 }
 
-fn crash_fault(n: u64) -> Fired {
-    Fired {
+fn crash_fault(n: u64) -> FiredFault {
+    FiredFault {
         kind: "crash".into(),
         hosts: vec!["n1".into(), "n2".into()],
         at: 1_234_567_890,
         lasts: 765_432_100,
         origin: (n, 1),
-        ..Fired::default()
+        ..FiredFault::default()
     }
 }
 
 /// Returns the id (`origin.0`) of each fault in a case.
-fn fault_ids(case: &Case) -> Vec<u64> {
+fn fault_ids(case: &ShrinkCase) -> Vec<u64> {
     case.plan.exact.iter().map(|line| line.origin.0).collect()
 }
 
 /// Whether a case contains all of these fault ids.
-fn has_faults(case: &Case, all: &BTreeSet<u64>) -> bool {
+fn has_faults(case: &ShrinkCase, all: &BTreeSet<u64>) -> bool {
     all.is_subset(&fault_ids(case).into_iter().collect())
 }
 
@@ -95,7 +95,7 @@ proptest! {
         width in 1usize..5,
     ) {
         let needed = chosen.iter().map(|op| (op % 7, *op)).collect::<BTreeSet<Op>>();
-        let fails = |case: &Case, asked: &BTreeSet<Op>| has_faults(case, &needs) && needed.is_subset(asked);
+        let fails = |case: &ShrinkCase, asked: &BTreeSet<Op>| has_faults(case, &needs) && needed.is_subset(asked);
         let [a, b] = [1, width].map(|n| FakeJudge::new(&fails, n).shrink_faults((0..30).map(crash_fault).collect()));
         prop_assert_eq!(fault_ids(&a.case), needs.iter().copied().collect::<Vec<_>>());
         prop_assert_eq!(&a.asked, &needed);
@@ -105,11 +105,11 @@ proptest! {
     }
 
     #[test]
-    fn result_still_fails_for_any_budget(budget in 0usize..300) {
+    fn result_still_fails_for_any_budget(runs_max in 0usize..300) {
         let needs = BTreeSet::from([3, 9]);
         let ops = BTreeSet::from([(5, 5), (0, 70)]);
-        let fails = |case: &Case, asked: &BTreeSet<Op>| has_faults(case, &needs) && ops.is_subset(asked);
-        let mut judge = FakeJudge { budget, ..FakeJudge::new(&fails, 2) };
+        let fails = |case: &ShrinkCase, asked: &BTreeSet<Op>| has_faults(case, &needs) && ops.is_subset(asked);
+        let mut judge = FakeJudge { runs_max, ..FakeJudge::new(&fails, 2) };
         let best = judge.shrink_faults((0..30).map(crash_fault).collect());
         prop_assert!(judge.evaluate(&best.case).is_some());
     }
@@ -119,12 +119,13 @@ proptest! {
 fn event_triggers_are_tried_before_times_are_rounded() {
     // Under interleaving 0 the plan always fails. Under the others it fails only if an event
     // triggers its fault.
-    let fails = |case: &Case, _: &BTreeSet<Op>| match case.plan.exact.as_slice() {
+    let fails = |case: &ShrinkCase, _: &BTreeSet<Op>| match case.plan.exact.as_slice() {
         [line] => case.weave == 0 || line.when.is_some(),
         _ => false,
     };
     let trigger = "synced #3 + 1.234 ms (on n2)".to_string();
-    let best = FakeJudge::new(&fails, 2).shrink_faults(vec![Fired { trigger, ..crash_fault(0) }]);
+    let best =
+        FakeJudge::new(&fails, 2).shrink_faults(vec![FiredFault { trigger, ..crash_fault(0) }]);
     let word = "synced".to_string();
     let on = Some("n2".to_string());
     let when = When::Event { word, on, nth: 3, after: 0 };
@@ -139,7 +140,7 @@ fn event_triggers_are_tried_before_times_are_rounded() {
 fn shrinking_escapes_a_local_minimum_under_another_interleaving() {
     let needs = BTreeSet::from([1, 5, 7]);
     // Fault 9 is also necessary, except under interleaving 3.
-    let fails = |case: &Case, _: &BTreeSet<Op>| {
+    let fails = |case: &ShrinkCase, _: &BTreeSet<Op>| {
         has_faults(case, &needs) && (case.weave == 3 || fault_ids(case).contains(&9))
     };
     let best = FakeJudge::new(&fails, 1).shrink_faults((0..30).map(crash_fault).collect());

@@ -10,13 +10,13 @@ use kernel::Time;
 /// The number of items that survive a trim during the run; a trim starts at twice this number. It
 /// is about three times what a report can hold, because most survivors are merely recent and are
 /// dropped later.
-const ITEMS_MAX: usize = 80_000;
+const RETAINED_ITEMS_MAX: usize = 80_000;
 /// The maximum number of marks per priority: the first half and the latest half are kept. With more
 /// marks, each would retain too few items.
-const MARKS_MAX: usize = 16;
+const MARKS_PER_PRIORITY_MAX: usize = 16;
 /// The factor applied to an item's distance from a mark, by priority. A larger factor keeps fewer
 /// items around the mark.
-const DISTANCE_FACTORS: [u64; 3] = [1, 6, 30];
+const MARK_DISTANCE_FACTORS: [u64; 3] = [1, 6, 30];
 
 /// The priority of a marked time. More items are kept around marks of higher priority.
 #[derive(Clone, Copy)]
@@ -27,32 +27,37 @@ pub enum MarkPriority {
 }
 
 /// A run of dropped items: (start time, end time, number of items).
-pub type Gap = (Time, Time, u64);
+pub type DroppedRange = (Time, Time, u64);
 
-pub struct MarkedBuffer<T> {
+pub struct RetentionBuffer<T> {
     /// The retained items, as (sequence number, time, item).
     items: Vec<(u64, Time, T)>,
-    count: u64,
-    last_ns: Time,
+    next_sequence: u64,
+    last_push_ns: Time,
     /// The sequence numbers of the marks, by priority.
     marks: [Vec<u64>; 3],
 }
 
-impl<T> Default for MarkedBuffer<T> {
-    fn default() -> MarkedBuffer<T> {
-        MarkedBuffer { items: Vec::new(), count: 0, last_ns: 0, marks: Default::default() }
+impl<T> Default for RetentionBuffer<T> {
+    fn default() -> RetentionBuffer<T> {
+        RetentionBuffer {
+            items: Vec::new(),
+            next_sequence: 0,
+            last_push_ns: 0,
+            marks: Default::default(),
+        }
     }
 }
 
-impl<T> MarkedBuffer<T> {
+impl<T> RetentionBuffer<T> {
     /// Appends an item and returns its sequence number.
     pub fn push(&mut self, at_ns: Time, item: T) -> u64 {
-        if self.items.len() >= 2 * ITEMS_MAX {
-            self.trim(MarkPriority::High, ITEMS_MAX, |_| 1);
+        if self.items.len() >= 2 * RETAINED_ITEMS_MAX {
+            self.trim(MarkPriority::High, RETAINED_ITEMS_MAX, |_| 1);
         }
-        self.items.push((self.count, at_ns, item));
-        (self.count, self.last_ns) = (self.count + 1, at_ns);
-        self.count - 1
+        self.items.push((self.next_sequence, at_ns, item));
+        (self.next_sequence, self.last_push_ns) = (self.next_sequence + 1, at_ns);
+        self.next_sequence - 1
     }
 
     /// Returns the item with this sequence number, unless it was dropped.
@@ -62,13 +67,13 @@ impl<T> MarkedBuffer<T> {
     }
 
     /// Marks a time, so that the items around it are kept in preference to others.
-    pub fn mark(&mut self, at_ns: Time, mark: MarkPriority) {
+    pub fn retain_around(&mut self, at_ns: Time, mark: MarkPriority) {
         let next = self.items.get(self.items.partition_point(|item| item.1 <= at_ns));
         let marks = &mut self.marks[mark as usize];
-        if marks.len() == MARKS_MAX {
-            marks.remove(MARKS_MAX / 2);
+        if marks.len() == MARKS_PER_PRIORITY_MAX {
+            marks.remove(MARKS_PER_PRIORITY_MAX / 2);
         }
-        marks.push(next.map_or(self.count, |item| item.0));
+        marks.push(next.map_or(self.next_sequence, |item| item.0));
     }
 
     /// Keeps the items nearest to a mark whose total size fits in `budget`, and returns that size.
@@ -80,9 +85,9 @@ impl<T> MarkedBuffer<T> {
         mut size: impl FnMut(&T) -> usize,
     ) -> usize {
         let mut marks = self.marks.clone();
-        marks[end as usize].push(self.count);
+        marks[end as usize].push(self.next_sequence);
         let rank = |sequence: u64| {
-            let priorities = marks.iter().zip(DISTANCE_FACTORS);
+            let priorities = marks.iter().zip(MARK_DISTANCE_FACTORS);
             let distances = priorities
                 .flat_map(|(all, factor)| all.iter().map(move |m| m.abs_diff(sequence) * factor));
             (distances.min(), sequence)
@@ -105,12 +110,12 @@ impl<T> MarkedBuffer<T> {
         self.items.iter().map(|item| &item.2)
     }
 
-    pub fn gaps(&self) -> Vec<Gap> {
+    pub fn dropped_ranges(&self) -> Vec<DroppedRange> {
         let mut gaps = Vec::new();
         let mut next = 0;
         let mut from_ns = 0;
         let positions = self.items.iter().map(|item| (item.0, item.1));
-        for (sequence, at_ns) in positions.chain([(self.count, self.last_ns)]) {
+        for (sequence, at_ns) in positions.chain([(self.next_sequence, self.last_push_ns)]) {
             if sequence > next {
                 gaps.push((from_ns, at_ns, sequence - next));
             }
@@ -126,32 +131,32 @@ mod tests {
 
     #[test]
     fn trim_keeps_items_near_marks_and_counts_the_rest() {
-        let mut buffer = MarkedBuffer::default();
+        let mut buffer = RetentionBuffer::default();
         for n in 0..300_000 {
             match n {
-                50_000 => buffer.mark(n, MarkPriority::Medium),
-                150_000 => buffer.mark(n, MarkPriority::High),
+                50_000 => buffer.retain_around(n, MarkPriority::Medium),
+                150_000 => buffer.retain_around(n, MarkPriority::High),
                 _ => {}
             }
             buffer.push(n, n);
-            assert!(buffer.items.len() <= 2 * ITEMS_MAX);
+            assert!(buffer.items.len() <= 2 * RETAINED_ITEMS_MAX);
         }
         assert_eq!(buffer.trim(MarkPriority::Medium, 3_005, |_| 2), 3_004);
         let want = (49_900..=50_100).chain(149_400..=150_600).chain(299_900..300_000);
         assert!(buffer.items().copied().eq(want));
         let gaps = [(0, 49_900, 49_900), (50_100, 149_400, 99_299), (150_600, 299_900, 149_299)];
-        assert_eq!(buffer.gaps(), gaps);
+        assert_eq!(buffer.dropped_ranges(), gaps);
         assert_eq!(buffer.get_mut(150_000), Some(&mut 150_000));
         assert_eq!(buffer.get_mut(7), None);
     }
 
     #[test]
     fn gap_appears_only_when_an_item_is_dropped() {
-        let mut buffer = MarkedBuffer::default();
+        let mut buffer = RetentionBuffer::default();
         buffer.push(5, ());
         buffer.trim(MarkPriority::High, 1, |()| 1);
-        assert_eq!(buffer.gaps(), []);
+        assert_eq!(buffer.dropped_ranges(), []);
         buffer.trim(MarkPriority::High, 0, |()| 1);
-        assert_eq!(buffer.gaps(), [(0, 5, 1)]);
+        assert_eq!(buffer.dropped_ranges(), [(0, 5, 1)]);
     }
 }

@@ -16,44 +16,44 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kernel::Time;
-use kernel::event::{ClientEvent, KernelEvent, OpEnd};
+use kernel::event::{ClientEvent, KernelEvent, OpOutcome};
 use kernel::json;
 use kernel::observe::RunActivity;
 
 /// An event's sequence number and virtual time.
-type Moment = (u64, Time);
+type SequenceAndTime = (u64, Time);
 
 /// An operation on one key.
 #[derive(Clone)]
-struct Op {
+struct KeyOperation {
     client: u64,
     kind: &'static str,
     key: String,
     /// The value that was written or read.
     value: Option<u64>,
     expected_version: Option<u64>,
-    call: Moment,
-    end: Option<(Moment, OpEnd)>,
+    invoked_at: SequenceAndTime,
+    completion: Option<(SequenceAndTime, OpOutcome)>,
 }
 
 /// Collects the client operations and faults of a run.
 #[derive(Default)]
-pub struct History {
-    now: Moment,
-    final_fault_at: Moment,
+pub struct JepsenHistory {
+    now: SequenceAndTime,
+    final_fault_at: SequenceAndTime,
     /// Pending operations by (client, operation number), each with the reads that it has produced
     /// so far.
-    open: BTreeMap<(u64, u64), (Op, Vec<Op>)>,
-    done: Vec<Op>,
+    pending_ops: BTreeMap<(u64, u64), (KeyOperation, Vec<KeyOperation>)>,
+    completed_ops: Vec<KeyOperation>,
     /// The value of each (key, version).
-    versions: BTreeMap<(String, u64), u64>,
-    faults: Vec<(Moment, String)>,
+    values_by_version: BTreeMap<(String, u64), u64>,
+    nemesis_lines: Vec<(SequenceAndTime, String)>,
 }
 
-impl History {
+impl JepsenHistory {
     /// Records client operations, faults and the start of the final fault. Other events are
     /// ignored.
-    pub fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
+    pub fn record_activity(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
         let RunActivity::Event { event, .. } = seen else { return };
         self.now = (self.now.0 + 1, at_ns);
         let event: &dyn std::any::Any = *event;
@@ -64,80 +64,91 @@ impl History {
                     ":process :nemesis, :type :info, :f :{kind}, :value {}",
                     json::to_string(text)
                 );
-                self.faults.push((self.now, line));
+                self.nemesis_lines.push((self.now, line));
             }
-            _ => event.downcast_ref().into_iter().for_each(|event| self.client(event)),
+            _ => event.downcast_ref().into_iter().for_each(|event| self.on_client_event(event)),
         }
     }
 
-    fn client(&mut self, event: &ClientEvent) {
+    fn on_client_event(&mut self, event: &ClientEvent) {
         match event {
             ClientEvent::Invoked { client, op, kind, key, value } => {
                 let value = Some(*value).filter(|_| *kind != "delete");
                 let key = key.clone();
-                let call = self.now;
-                let invoked = Op {
+                let invoked_at = self.now;
+                let invoked = KeyOperation {
                     client: *client,
                     kind,
                     key,
                     value,
                     expected_version: None,
-                    call,
-                    end: None,
+                    invoked_at,
+                    completion: None,
                 };
-                self.open.entry((*client, *op)).or_insert((invoked, Vec::new()));
+                self.pending_ops.entry((*client, *op)).or_insert((invoked, Vec::new()));
             }
             ClientEvent::Expects { client, op, version } => {
-                self.open
+                self.pending_ops
                     .entry((*client, *op))
                     .and_modify(|(op, _)| op.expected_version = Some(*version));
             }
             ClientEvent::Read { client, op, key, found } => {
-                let Some(call) = self.open.get(&(*client, *op)).map(|(op, _)| op.call) else {
+                let Some(call) = self.pending_ops.get(&(*client, *op)).map(|(op, _)| op.invoked_at)
+                else {
                     return;
                 };
-                let read = self.read(*client, key, *found, call);
-                self.open.entry((*client, *op)).and_modify(|(_, reads)| reads.push(read));
+                let read = self.make_read_op(*client, key, *found, call);
+                self.pending_ops.entry((*client, *op)).and_modify(|(_, reads)| reads.push(read));
             }
             ClientEvent::ReadBack { client, key, found } => {
-                let read = self.read(*client, key, *found, self.final_fault_at);
-                self.done.push(Op { end: Some((self.now, OpEnd::Ok)), ..read });
+                let read = self.make_read_op(*client, key, *found, self.final_fault_at);
+                self.completed_ops
+                    .push(KeyOperation { completion: Some((self.now, OpOutcome::Ok)), ..read });
             }
             ClientEvent::Returned { client, op, end, version, .. } => {
-                let Some((op, reads)) = self.open.remove(&(*client, *op)) else { return };
-                if let (OpEnd::Ok, "put" | "cas", Some(value)) = (end, op.kind, op.value) {
-                    self.versions.insert((op.key.clone(), *version), value);
+                let Some((op, reads)) = self.pending_ops.remove(&(*client, *op)) else { return };
+                if let (OpOutcome::Ok, "put" | "cas", Some(value)) = (end, op.kind, op.value) {
+                    self.values_by_version.insert((op.key.clone(), *version), value);
                 }
                 let ops = if is_write(&op) { vec![op] } else { reads };
-                self.done
-                    .extend(ops.into_iter().map(|op| Op { end: Some((self.now, *end)), ..op }));
+                self.completed_ops.extend(
+                    ops.into_iter()
+                        .map(|op| KeyOperation { completion: Some((self.now, *end)), ..op }),
+                );
             }
             ClientEvent::ReadBackFailed { .. } => {}
         }
     }
 
-    fn read(&mut self, client: u64, key: &str, found: Option<(u64, u64)>, call: Moment) -> Op {
-        self.versions.extend(found.map(|(version, value)| ((key.to_string(), version), value)));
+    fn make_read_op(
+        &mut self,
+        client: u64,
+        key: &str,
+        found: Option<(u64, u64)>,
+        invoked_at: SequenceAndTime,
+    ) -> KeyOperation {
+        self.values_by_version
+            .extend(found.map(|(version, value)| ((key.to_string(), version), value)));
         let value = found.map(|(_, value)| value);
-        Op {
+        KeyOperation {
             client,
             kind: "get",
             key: key.to_string(),
             value,
             expected_version: None,
-            call,
-            end: None,
+            invoked_at,
+            completion: None,
         }
     }
 
     /// Returns an operation's Jepsen `:f`, and its `:value` at invocation and at completion.
-    fn function_and_values(&self, op: &Op) -> (&'static str, [String; 2]) {
+    fn jepsen_f_and_values(&self, op: &KeyOperation) -> (&'static str, [String; 2]) {
         let edn =
             |value: Option<u64>| value.map_or("nil".to_string(), |n| n.cast_signed().to_string());
         let value = edn(op.value);
         let old = op.expected_version.and_then(|version| match version {
             0 => Some(None),
-            version => self.versions.get(&(op.key.clone(), version)).map(|old| Some(*old)),
+            version => self.values_by_version.get(&(op.key.clone(), version)).map(|old| Some(*old)),
         });
         let (f, values) = match old {
             _ if !is_write(op) => ("read", [edn(None), value]),
@@ -148,27 +159,30 @@ impl History {
     }
 
     /// Renders the history as EDN, or returns `None` if no client accessed a key.
-    pub fn edn(mut self) -> Option<String> {
-        self.done.extend(
-            std::mem::take(&mut self.open).into_values().map(|(op, _)| op).filter(is_write),
+    pub fn into_edn(mut self) -> Option<String> {
+        self.completed_ops.extend(
+            std::mem::take(&mut self.pending_ops).into_values().map(|(op, _)| op).filter(is_write),
         );
-        let clients = self.done.iter().map(|op| op.client).max()? + 1;
-        let end = |op: &Op| op.end.unwrap_or(((self.now.0 + 1, self.now.1), OpEnd::Unknown));
-        let both = |(i, op): (usize, &Op)| [(op.call, false, i), (end(op).0, true, i)];
-        let mut events: Vec<_> = self.done.iter().enumerate().flat_map(both).collect();
+        let clients = self.completed_ops.iter().map(|op| op.client).max()? + 1;
+        let end = |op: &KeyOperation| {
+            op.completion.unwrap_or(((self.now.0 + 1, self.now.1), OpOutcome::Unknown))
+        };
+        let both =
+            |(i, op): (usize, &KeyOperation)| [(op.invoked_at, false, i), (end(op).0, true, i)];
+        let mut events: Vec<_> = self.completed_ops.iter().enumerate().flat_map(both).collect();
         events.sort_unstable();
         // For each client: its idle processes, and how many processes it has used.
         let mut idle: BTreeMap<u64, (BTreeSet<u64>, u64)> = BTreeMap::new();
-        let mut processes = vec![0; self.done.len()];
-        let mut lines = std::mem::take(&mut self.faults);
+        let mut processes = vec![0; self.completed_ops.len()];
+        let mut lines = std::mem::take(&mut self.nemesis_lines);
         for (moment, ends, i) in events {
-            let op = &self.done[i];
+            let op = &self.completed_ops[i];
             let (free, used) = idle.entry(op.client).or_default();
             let kind = match end(op).1 {
                 _ if !ends => "invoke",
-                OpEnd::Ok => "ok",
-                OpEnd::Fail => "fail",
-                OpEnd::Unknown => "info",
+                OpOutcome::Ok => "ok",
+                OpOutcome::Fail => "fail",
+                OpOutcome::Unknown => "info",
             };
             if !ends {
                 processes[i] = free.pop_first().unwrap_or_else(|| {
@@ -178,7 +192,7 @@ impl History {
             } else if kind != "info" {
                 free.insert(processes[i]);
             }
-            let (f, values) = self.function_and_values(op);
+            let (f, values) = self.jepsen_f_and_values(op);
             let process = processes[i];
             let value = &values[usize::from(kind == "ok")];
             lines.push((
@@ -192,6 +206,6 @@ impl History {
     }
 }
 
-fn is_write(op: &Op) -> bool {
+fn is_write(op: &KeyOperation) -> bool {
     matches!(op.kind, "put" | "cas" | "delete")
 }

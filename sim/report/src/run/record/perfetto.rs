@@ -14,45 +14,45 @@ use std::ops::Not;
 use std::path::{Path, PathBuf};
 
 use kernel::Time;
-use kernel::observe::{Actor, Cause, Observer, RunActivity, Step};
+use kernel::observe::{Actor, DeliveryStep, Observer, RunActivity, TaskCause};
 use kernel::outcome::Outcome;
 use serde::Serialize;
 
-use super::spans::{Kind, Span, faults};
-use crate::run::text::fault_cells;
+use super::spans::{HostSpan, SpanKind, faults_with_end_times};
+use crate::run::text::fault_table_cells;
 use kernel::error::Error;
 
 /// The pid of the pseudo-process for phases, faults and violations. Hosts have the following pids.
 const SIMULATOR_PID: usize = 1;
 
 /// A pid, and the name of a track in that process.
-type Track = (usize, &'static str);
+type PerfettoTrack = (usize, &'static str);
 
-fn pid(host: usize) -> usize {
+fn host_pid(host: usize) -> usize {
     SIMULATOR_PID + 1 + host
 }
 
-fn track(actor: Actor) -> Track {
-    (pid(actor.host), actor.thread.unwrap_or("host"))
+fn actor_track(actor: Actor) -> PerfettoTrack {
+    (host_pid(actor.host), actor.thread.unwrap_or("host"))
 }
 
-fn micros(ns: Time) -> f64 {
+fn ns_to_micros(ns: Time) -> f64 {
     ns as f64 / 1e3
 }
 
-fn cause(actor: Actor) -> String {
+fn describe_cause(actor: Actor) -> String {
     match actor.cause {
-        Cause::Frame(frame) => format!("message {frame}"),
-        Cause::Timer => "timer".into(),
-        Cause::Other => "other".into(),
+        TaskCause::Frame(frame) => format!("message {frame}"),
+        TaskCause::Timer => "timer".into(),
+        TaskCause::Other => "other".into(),
     }
 }
 
 /// A trace event. Events are serialized directly, for speed, so the fields are declared in alphabetical order.
 #[derive(Default, Serialize)]
-struct TraceEvent<'a> {
+struct PerfettoEvent<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    args: Option<Args<'a>>,
+    args: Option<PerfettoEventArgs<'a>>,
     /// Connects the two ends of a flow.
     #[serde(skip_serializing_if = "Option::is_none")]
     bind_id: Option<String>,
@@ -67,7 +67,7 @@ struct TraceEvent<'a> {
     flow_out: bool,
     /// Connects the two ends of an overlapping slice.
     #[serde(skip_serializing_if = "Option::is_none")]
-    id2: Option<LocalId>,
+    id2: Option<AsyncSliceId>,
     name: &'a str,
     /// The phase: `X` for a complete slice, `b` and `e` for the ends of an overlapping one, `M` for metadata.
     ph: &'a str,
@@ -80,15 +80,15 @@ struct TraceEvent<'a> {
 }
 
 #[derive(Serialize)]
-struct LocalId {
+struct AsyncSliceId {
     local: String,
 }
 
-/// The details that Perfetto shows for an event. As in `TraceEvent`, fields are in alphabetical
+/// The details that Perfetto shows for an event. As in `PerfettoEvent`, fields are in alphabetical
 /// order.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Args<'a> {
+enum PerfettoEventArgs<'a> {
     Empty {},
     Name {
         name: &'a str,
@@ -125,15 +125,15 @@ enum Args<'a> {
     },
 }
 
-impl<'a> TraceEvent<'a> {
-    fn new(category: &'a str, name: &'a str, args: Args<'a>) -> TraceEvent<'a> {
-        TraceEvent { cat: Some(category), name, args: Some(args), ..TraceEvent::default() }
+impl<'a> PerfettoEvent<'a> {
+    fn new(category: &'a str, name: &'a str, args: PerfettoEventArgs<'a>) -> PerfettoEvent<'a> {
+        PerfettoEvent { cat: Some(category), name, args: Some(args), ..PerfettoEvent::default() }
     }
 
     /// Creates a metadata event that names a process or a thread.
-    fn metadata(kind: &'a str, pid: usize, tid: Option<usize>, name: &'a str) -> TraceEvent<'a> {
-        let args = Some(Args::Name { name });
-        TraceEvent { ph: "M", name: kind, pid, tid, args, ..TraceEvent::default() }
+    fn metadata(kind: &'a str, pid: usize, tid: Option<usize>, name: &'a str) -> PerfettoEvent<'a> {
+        let args = Some(PerfettoEventArgs::Name { name });
+        PerfettoEvent { ph: "M", name: kind, pid, tid, args, ..PerfettoEvent::default() }
     }
 }
 
@@ -142,26 +142,33 @@ pub struct PerfettoWriter {
     path: PathBuf,
     /// The output file, or the first write error.
     file: io::Result<BufWriter<File>>,
-    events: u64,
-    hosts: Vec<String>,
-    tids: BTreeMap<Track, usize>,
+    events_written: u64,
+    host_names: Vec<String>,
+    tids: BTreeMap<PerfettoTrack, usize>,
     /// The (sender, receiver, class) of each in-flight message, by message id.
-    in_flight: BTreeMap<u64, (usize, usize, &'static str)>,
+    in_flight_messages: BTreeMap<u64, (usize, usize, &'static str)>,
 }
 
 impl PerfettoWriter {
     /// Creates the trace file.
     pub fn create(path: &Path) -> Result<PerfettoWriter, Error> {
         let file = Ok(BufWriter::new(File::create(path).map_err(|e| Error::io(path, &e))?));
-        let (hosts, tids, in_flight) = Default::default();
-        Ok(PerfettoWriter { path: path.into(), file, events: 0, hosts, tids, in_flight })
+        let (host_names, tids, in_flight_messages) = Default::default();
+        Ok(PerfettoWriter {
+            path: path.into(),
+            file,
+            events_written: 0,
+            host_names,
+            tids,
+            in_flight_messages,
+        })
     }
 
-    fn write(&mut self, event: &TraceEvent<'_>) {
+    fn write_event(&mut self, event: &PerfettoEvent<'_>) {
         let mut line = Vec::with_capacity(256);
-        line.extend_from_slice(if self.events == 0 { b"[\n" } else { b",\n" });
+        line.extend_from_slice(if self.events_written == 0 { b"[\n" } else { b",\n" });
         serde_json::to_writer(&mut line, event).expect("a trace event has no maps");
-        self.events += 1;
+        self.events_written += 1;
         if let Ok(file) = &mut self.file
             && let Err(error) = file.write_all(&line)
         {
@@ -170,88 +177,106 @@ impl PerfettoWriter {
     }
 
     /// Writes a slice on a thread's track.
-    fn slice(&mut self, track: Track, (from_ns, to_ns): (Time, Time), mut event: TraceEvent<'_>) {
+    fn write_slice(
+        &mut self,
+        track: PerfettoTrack,
+        (from_ns, to_ns): (Time, Time),
+        mut event: PerfettoEvent<'_>,
+    ) {
         // Tids start after the pids, because Perfetto treats a thread whose tid equals a pid as
         // that process's main thread.
-        let next_tid = pid(self.hosts.len()) + self.tids.len();
+        let next_tid = host_pid(self.host_names.len()) + self.tids.len();
         let pid = track.0;
         let tid = *self.tids.entry(track).or_insert(next_tid);
         if tid == next_tid {
-            self.write(&TraceEvent::metadata("thread_name", pid, Some(tid), track.1));
+            self.write_event(&PerfettoEvent::metadata("thread_name", pid, Some(tid), track.1));
         }
         event.ph = "X";
         event.pid = pid;
         event.tid = Some(tid);
-        event.ts = Some(micros(from_ns));
-        event.dur = Some(micros(to_ns - from_ns));
-        self.write(&event);
+        event.ts = Some(ns_to_micros(from_ns));
+        event.dur = Some(ns_to_micros(to_ns - from_ns));
+        self.write_event(&event);
     }
 
     /// Writes a slice that may overlap others. Slices with the same name share a track.
-    fn overlapping(
+    fn write_async_slice(
         &mut self,
         pid: usize,
         (from_ns, to_ns): (Time, Time),
-        mut event: TraceEvent<'_>,
+        mut event: PerfettoEvent<'_>,
     ) {
         event.pid = pid;
-        event.id2 = Some(LocalId { local: format!("{:#x}", self.events) });
+        event.id2 = Some(AsyncSliceId { local: format!("{:#x}", self.events_written) });
         for (phase, at_ns) in [("b", from_ns), ("e", to_ns)] {
             event.ph = phase;
-            event.ts = Some(micros(at_ns));
-            self.write(&event);
-            event.args = Some(Args::Empty {});
+            event.ts = Some(ns_to_micros(at_ns));
+            self.write_event(&event);
+            event.args = Some(PerfettoEventArgs::Empty {});
         }
     }
 
-    pub(super) fn span(&mut self, span: &Span) {
-        let pid = pid(span.actor.host);
+    pub(super) fn write_span(&mut self, span: &HostSpan) {
+        let pid = host_pid(span.actor.host);
         let time = (span.from_ns, span.to_ns);
-        let end = Some(span.end).filter(|end| !end.is_empty());
-        let mut event = TraceEvent {
-            cat: Some(span.kind.word()),
+        let end = Some(span.outcome).filter(|end| !end.is_empty());
+        let mut event = PerfettoEvent {
+            cat: Some(span.kind.name()),
             name: &span.name,
-            args: end.map(|_| Args::Span { end, text: None }),
-            ..TraceEvent::default()
+            args: end.map(|_| PerfettoEventArgs::Span { end, text: None }),
+            ..PerfettoEvent::default()
         };
         match span.kind {
-            Kind::Role => self.slice((pid, "role"), time, event),
-            Kind::Work => self.slice(track(span.actor), time, event),
-            Kind::Operation => {
+            SpanKind::Role => self.write_slice((pid, "role"), time, event),
+            SpanKind::CpuWork => self.write_slice(actor_track(span.actor), time, event),
+            SpanKind::Operation => {
                 event.name = "operation";
-                event.args = Some(Args::Span { end, text: Some(&span.name) });
-                self.overlapping(pid, time, event);
+                event.args = Some(PerfettoEventArgs::Span { end, text: Some(&span.name) });
+                self.write_async_slice(pid, time, event);
             }
-            Kind::Pause | Kind::Stall | Kind::Sync => self.overlapping(pid, time, event),
+            SpanKind::Pause | SpanKind::DiskStall | SpanKind::Fsync => {
+                self.write_async_slice(pid, time, event)
+            }
         }
     }
 
-    fn step(&mut self, at_ns: Time, frame: u64, step: Step) {
+    fn write_message_step(&mut self, at_ns: Time, frame: u64, step: DeliveryStep) {
         let (verb, thread, why) = match step {
-            Step::Read(thread) => ("read", thread, None),
-            Step::Lost(why) => ("lost", "lost messages", Some(why)),
-            Step::Held | Step::Damaged | Step::Arrived => return,
+            DeliveryStep::Read(thread) => ("read", thread, None),
+            DeliveryStep::Lost(why) => ("lost", "lost messages", Some(why)),
+            DeliveryStep::Held | DeliveryStep::Damaged | DeliveryStep::Arrived => return,
         };
-        let Some((from, to, class)) = self.in_flight.remove(&frame) else { return };
+        let Some((from, to, class)) = self.in_flight_messages.remove(&frame) else { return };
         let name = format!("{verb} {class}");
-        let args = Args::Delivery { from: self.hosts[from].clone(), message: frame, why };
-        let event = TraceEvent {
+        let args = PerfettoEventArgs::Delivery {
+            from: self.host_names[from].clone(),
+            message: frame,
+            why,
+        };
+        let event = PerfettoEvent {
             bind_id: Some(format!("{frame:#x}")),
             flow_in: true,
-            ..TraceEvent::new("message", &name, args)
+            ..PerfettoEvent::new("message", &name, args)
         };
-        self.slice((pid(to), thread), (at_ns, at_ns), event);
+        self.write_slice((host_pid(to), thread), (at_ns, at_ns), event);
     }
 
     pub(super) fn finish(mut self, outcome: &Outcome) -> Result<(), Error> {
-        for (fault, to_ns) in faults(outcome) {
-            let args = Args::Fault { hosts: fault.hosts.join(","), text: fault_cells(fault).pop() };
-            let event = TraceEvent::new("plan", &fault.kind, args);
-            self.overlapping(SIMULATOR_PID, (fault.at, to_ns), event);
+        for (fault, to_ns) in faults_with_end_times(outcome) {
+            let args = PerfettoEventArgs::Fault {
+                hosts: fault.hosts.join(","),
+                text: fault_table_cells(fault).pop(),
+            };
+            let event = PerfettoEvent::new("plan", &fault.kind, args);
+            self.write_async_slice(SIMULATOR_PID, (fault.at, to_ns), event);
         }
         for v in &outcome.violations {
-            let event = TraceEvent::new("violation", &v.check, Args::Text { text: &v.text });
-            self.slice((SIMULATOR_PID, "violations"), (v.at_ns, v.at_ns), event);
+            let event = PerfettoEvent::new(
+                "violation",
+                &v.check,
+                PerfettoEventArgs::Text { text: &v.text },
+            );
+            self.write_slice((SIMULATOR_PID, "violations"), (v.at_ns, v.at_ns), event);
         }
         let ended =
             self.file.and_then(|mut file| writeln!(file, "\n]").and_then(|()| file.flush()));
@@ -261,9 +286,9 @@ impl PerfettoWriter {
 
 impl Observer for PerfettoWriter {
     fn begin(&mut self, hosts: &[&str], _: usize) {
-        self.hosts = hosts.iter().map(|name| name.to_string()).collect();
+        self.host_names = hosts.iter().map(|name| name.to_string()).collect();
         for (pid, name) in (SIMULATOR_PID..).zip(["simulator"].iter().chain(hosts)) {
-            self.write(&TraceEvent::metadata("process_name", pid, None, name));
+            self.write_event(&PerfettoEvent::metadata("process_name", pid, None, name));
         }
     }
 
@@ -273,25 +298,31 @@ impl Observer for PerfettoWriter {
                 let track = if event.source() == "phase" {
                     (SIMULATOR_PID, "phases")
                 } else {
-                    track(actor)
+                    actor_track(actor)
                 };
-                let args = Args::Event { cause: cause(actor), text: event.text() };
-                let event = TraceEvent::new(event.source(), event.word(), args);
-                self.slice(track, (at_ns, at_ns), event);
+                let args =
+                    PerfettoEventArgs::Event { cause: describe_cause(actor), text: event.text() };
+                let event = PerfettoEvent::new(event.source(), event.word(), args);
+                self.write_slice(track, (at_ns, at_ns), event);
             }
             RunActivity::Sent { by: actor, frame, to, class, bytes } => {
-                self.in_flight.insert(frame, (actor.host, to, class));
+                self.in_flight_messages.insert(frame, (actor.host, to, class));
                 let name = format!("send {class}");
-                let to = self.hosts[to].clone();
-                let args = Args::Sent { bytes, cause: cause(actor), message: frame, to };
-                let event = TraceEvent {
+                let to = self.host_names[to].clone();
+                let args = PerfettoEventArgs::Sent {
+                    bytes,
+                    cause: describe_cause(actor),
+                    message: frame,
+                    to,
+                };
+                let event = PerfettoEvent {
                     bind_id: Some(format!("{frame:#x}")),
                     flow_out: true,
-                    ..TraceEvent::new("message", &name, args)
+                    ..PerfettoEvent::new("message", &name, args)
                 };
-                self.slice(track(actor), (at_ns, at_ns), event);
+                self.write_slice(actor_track(actor), (at_ns, at_ns), event);
             }
-            RunActivity::Frame { frame, step } => self.step(at_ns, frame, step),
+            RunActivity::Frame { frame, step } => self.write_message_step(at_ns, frame, step),
             _ => {}
         }
     }

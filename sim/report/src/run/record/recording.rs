@@ -7,68 +7,68 @@
 
 use std::collections::BTreeMap;
 
-use host::{Event, Weight};
+use host::{Event, EventWeight};
 use kernel::Time;
-use kernel::observe::{Actor, Cause, Observer, RunActivity, Step};
+use kernel::observe::{Actor, DeliveryStep, Observer, RunActivity, TaskCause};
 use kernel::outcome::Violation;
 use serde::Serialize;
 
-use super::buffer::{Gap, MarkPriority, MarkedBuffer};
-use super::spans::{Kind, Span};
+use super::buffer::{DroppedRange, MarkPriority, RetentionBuffer};
+use super::spans::{HostSpan, SpanKind};
 use crate::html::embedded_json;
-use crate::text::{clipped, humanise_units};
+use crate::text::{humanise_units, truncate_with_ellipsis};
 
 /// The maximum length of a row's text.
-const CHARS_MAX: usize = 300;
+const ROW_CHARS_MAX: usize = 300;
 /// Space reserved for the string table and the lists of gaps.
-const RESERVED_BYTES: usize = 30_000;
+const RESERVED_JSON_BYTES: usize = 30_000;
 
-struct Message {
+struct RecordedMessage {
     id: u64,
-    to: usize,
+    receiver_host: usize,
     class: &'static str,
-    bytes: u64,
+    size_bytes: u64,
     arrived_ns: Option<Time>,
     read_ns: Option<Time>,
     loss_reason: &'static str,
     disruption: &'static str,
 }
 
-enum RowKind {
-    Event { source: &'static str, word: &'static str, text: String, weight: Weight },
-    Message(Message),
-    Span { kind: Kind, to_ns: Time, name: String, end: &'static str },
+enum RecordedRowKind {
+    Event { source: &'static str, name: &'static str, text: String, weight: EventWeight },
+    Message(RecordedMessage),
+    Span { kind: SpanKind, to_ns: Time, name: String, outcome: &'static str },
 }
 
-struct Row {
+struct RecordedRow {
     at_ns: Time,
     actor: Actor,
-    kind: RowKind,
+    kind: RecordedRowKind,
 }
 
 /// A recording in the form that the HTML report embeds.
 #[derive(Serialize)]
-pub struct RecordingData<'a> {
+pub struct RecordingJson<'a> {
     #[serde(flatten)]
-    cluster: Cluster,
-    reels: BTreeMap<&'static str, BufferData<'a>>,
+    cluster: ClusterHostsJson,
+    reels: BTreeMap<&'static str, RowBufferJson<'a>>,
     /// The strings that rows refer to by index.
     words: Vec<&'static str>,
 }
 
 #[derive(Serialize)]
-struct Cluster {
+struct ClusterHostsJson {
     hosts: Vec<String>,
     nodes: usize,
 }
 
 #[derive(Serialize)]
-struct BufferData<'a> {
-    rows: Vec<RowData<'a>>,
-    gaps: Vec<Gap>,
+struct RowBufferJson<'a> {
+    rows: Vec<RecordedRowJson<'a>>,
+    gaps: Vec<DroppedRange>,
 }
 
-/// An index into the string table, [`RecordingData::words`].
+/// An index into the string table, [`RecordingJson::words`].
 type StringIndex = usize;
 
 /// A row, serialised as an array. Every row starts with its kind, time, host, thread and cause (a
@@ -76,7 +76,7 @@ type StringIndex = usize;
 /// never.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum RowData<'a> {
+enum RecordedRowJson<'a> {
     /// The common fields, followed by the event's source, name, text and weight.
     Event(StringIndex, Time, usize, StringIndex, i64, StringIndex, StringIndex, &'a str, u8),
     /// The common fields, followed by the message's id, receiver, class, size, arrival time, read
@@ -103,56 +103,58 @@ enum RowData<'a> {
 /// The events, messages and spans of a run, limited to the most relevant ones if there are too
 /// many.
 #[derive(Default)]
-pub struct Recording {
-    hosts: Vec<String>,
-    nodes: usize,
-    roles: MarkedBuffer<Row>,
-    timeline: MarkedBuffer<Row>,
-    operations: MarkedBuffer<Row>,
-    detail: MarkedBuffer<Row>,
-    /// The sequence numbers in `detail` of messages that are neither read nor lost yet, by message
+pub struct RunRecording {
+    host_names: Vec<String>,
+    node_count: usize,
+    role_rows: RetentionBuffer<RecordedRow>,
+    timeline_rows: RetentionBuffer<RecordedRow>,
+    operation_rows: RetentionBuffer<RecordedRow>,
+    detail_rows: RetentionBuffer<RecordedRow>,
+    /// The sequence numbers in `detail_rows` of messages that are neither read nor lost yet, by message
     /// id.
-    in_flight: BTreeMap<u64, u64>,
+    in_flight_messages: BTreeMap<u64, u64>,
     /// Whether there has been a leader since the last marked election.
     had_leader: bool,
 }
 
-impl Observer for Recording {
+impl Observer for RunRecording {
     fn begin(&mut self, hosts: &[&str], nodes: usize) {
-        self.hosts = hosts.iter().map(|name| name.to_string()).collect();
-        self.nodes = nodes;
+        self.host_names = hosts.iter().map(|name| name.to_string()).collect();
+        self.node_count = nodes;
     }
 
     fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
         match *seen {
-            RunActivity::Event { by, event } => self.event(at_ns, by, event),
-            RunActivity::Violated => self.mark(at_ns, MarkPriority::High),
+            RunActivity::Event { by, event } => self.record_event(at_ns, by, event),
+            RunActivity::Violated => self.retain_around(at_ns, MarkPriority::High),
             RunActivity::Sent { by, frame, to, class, bytes } => {
                 let (arrived_ns, read_ns, lost, trouble) = Default::default();
-                let sent = Message {
+                let sent = RecordedMessage {
                     id: frame,
-                    to,
+                    receiver_host: to,
                     class,
-                    bytes,
+                    size_bytes: bytes,
                     arrived_ns,
                     read_ns,
                     loss_reason: lost,
                     disruption: trouble,
                 };
-                let sequence =
-                    self.detail.push(at_ns, Row { at_ns, actor: by, kind: RowKind::Message(sent) });
-                self.in_flight.insert(frame, sequence);
+                let sequence = self.detail_rows.push(
+                    at_ns,
+                    RecordedRow { at_ns, actor: by, kind: RecordedRowKind::Message(sent) },
+                );
+                self.in_flight_messages.insert(frame, sequence);
             }
-            RunActivity::Frame { frame, step } => self.step(at_ns, frame, step),
+            RunActivity::Frame { frame, step } => self.record_message_step(at_ns, frame, step),
             _ => {}
         }
     }
 }
 
-impl Recording {
-    fn event(&mut self, at_ns: Time, by: Actor, event: &dyn Event) {
+impl RunRecording {
+    fn record_event(&mut self, at_ns: Time, by: Actor, event: &dyn Event) {
         let source = event.source();
-        let word = event.word();
+        let name = event.word();
         let weight = event.weight();
         let role = event.role().map(|role| role.mark);
         self.had_leader |= role == Some('L');
@@ -160,67 +162,79 @@ impl Recording {
         if source == "phase" {
             // Liveness violations are reported when a phase ends. Every run elects a leader after
             // the final power loss, so that election is not marked.
-            self.mark(at_ns, MarkPriority::Low);
-            self.had_leader &= word != "blackout";
-        } else if election || (source, word) == ("fault", "fault") {
-            self.mark(at_ns, MarkPriority::Medium);
+            self.retain_around(at_ns, MarkPriority::Low);
+            self.had_leader &= name != "blackout";
+        } else if election || (source, name) == ("fault", "fault") {
+            self.retain_around(at_ns, MarkPriority::Medium);
         }
-        let what =
-            RowKind::Event { source, word, text: Recording::text(source, &event.text()), weight };
-        let buffer = match source {
-            "phase" => &mut self.roles,
-            _ if weight == Weight::Story => &mut self.timeline,
-            _ => &mut self.detail,
+        let what = RecordedRowKind::Event {
+            source,
+            name,
+            text: RunRecording::format_event_text(source, &event.text()),
+            weight,
         };
-        buffer.push(at_ns, Row { at_ns, actor: by, kind: what });
+        let buffer = match source {
+            "phase" => &mut self.role_rows,
+            _ if weight == EventWeight::Story => &mut self.timeline_rows,
+            _ => &mut self.detail_rows,
+        };
+        buffer.push(at_ns, RecordedRow { at_ns, actor: by, kind: what });
     }
 
     /// Truncates and formats an event's text for the HTML report.
-    pub fn text(source: &str, text: &str) -> String {
-        let text = clipped(text, CHARS_MAX);
+    pub fn format_event_text(source: &str, text: &str) -> String {
+        let text = truncate_with_ellipsis(text, ROW_CHARS_MAX);
         if source == "fault" { humanise_units(&text) } else { text }
     }
 
-    fn step(&mut self, at_ns: Time, frame: u64, step: Step) {
+    fn record_message_step(&mut self, at_ns: Time, frame: u64, step: DeliveryStep) {
         let sequence = match step {
-            Step::Read(_) | Step::Lost(_) => self.in_flight.remove(&frame),
-            _ => self.in_flight.get(&frame).copied(),
+            DeliveryStep::Read(_) | DeliveryStep::Lost(_) => self.in_flight_messages.remove(&frame),
+            _ => self.in_flight_messages.get(&frame).copied(),
         };
-        let row = sequence.and_then(|sequence| self.detail.get_mut(sequence));
-        let Some(Row { kind: RowKind::Message(message), .. }) = row else { return };
+        let row = sequence.and_then(|sequence| self.detail_rows.get_mut(sequence));
+        let Some(RecordedRow { kind: RecordedRowKind::Message(message), .. }) = row else { return };
         match step {
-            Step::Held => message.disruption = "delayed",
-            Step::Damaged => message.disruption = "corrupted",
-            Step::Arrived => message.arrived_ns = Some(at_ns),
-            Step::Read(_) => message.read_ns = Some(at_ns),
-            Step::Lost(why) => message.loss_reason = why,
+            DeliveryStep::Held => message.disruption = "delayed",
+            DeliveryStep::Damaged => message.disruption = "corrupted",
+            DeliveryStep::Arrived => message.arrived_ns = Some(at_ns),
+            DeliveryStep::Read(_) => message.read_ns = Some(at_ns),
+            DeliveryStep::Lost(why) => message.loss_reason = why,
         }
     }
 
-    pub(super) fn span(&mut self, Span { kind, actor: by, from_ns, to_ns, name, end }: Span) {
+    pub(super) fn record_span(
+        &mut self,
+        HostSpan { kind, actor: by, from_ns, to_ns, name, outcome }: HostSpan,
+    ) {
         let buffer = match kind {
-            Kind::Role | Kind::Stall => &mut self.roles,
-            Kind::Pause => &mut self.timeline,
-            Kind::Operation => &mut self.operations,
-            Kind::Work | Kind::Sync => &mut self.detail,
+            SpanKind::Role | SpanKind::DiskStall => &mut self.role_rows,
+            SpanKind::Pause => &mut self.timeline_rows,
+            SpanKind::Operation => &mut self.operation_rows,
+            SpanKind::CpuWork | SpanKind::Fsync => &mut self.detail_rows,
         };
-        let what = RowKind::Span { kind, to_ns, name: clipped(&name, CHARS_MAX), end };
-        buffer.push(to_ns, Row { at_ns: from_ns, actor: by, kind: what });
+        let what = RecordedRowKind::Span {
+            kind,
+            to_ns,
+            name: truncate_with_ellipsis(&name, ROW_CHARS_MAX),
+            outcome,
+        };
+        buffer.push(to_ns, RecordedRow { at_ns: from_ns, actor: by, kind: what });
     }
 
     /// Returns the buffers as (JSON name, divisor, buffer). Each may use 1/divisor of the space
     /// that the earlier ones leave.
-    fn buffers(&mut self) -> [(&'static str, usize, &mut MarkedBuffer<Row>); 4] {
+    fn buffers(&mut self) -> [(&'static str, usize, &mut RetentionBuffer<RecordedRow>); 4] {
         [
-            ("roles", 8, &mut self.roles),
-            ("story", 6, &mut self.timeline),
-            ("operations", 5, &mut self.operations),
-            ("detail", 1, &mut self.detail),
+            ("roles", 8, &mut self.role_rows),
+            ("story", 6, &mut self.timeline_rows),
+            ("operations", 5, &mut self.operation_rows),
+            ("detail", 1, &mut self.detail_rows),
         ]
     }
 
-    fn mark(&mut self, at_ns: Time, mark: MarkPriority) {
-        self.buffers().into_iter().for_each(|(.., buffer)| buffer.mark(at_ns, mark));
+    fn retain_around(&mut self, at_ns: Time, mark: MarkPriority) {
+        self.buffers().into_iter().for_each(|(.., buffer)| buffer.retain_around(at_ns, mark));
     }
 
     /// Trims the recording so that its JSON takes at most `free_bytes`, and returns it for
@@ -229,27 +243,29 @@ impl Recording {
         &mut self,
         free_bytes: usize,
         violations: &[Violation],
-    ) -> RecordingData<'_> {
-        violations.iter().for_each(|violation| self.mark(violation.at_ns, MarkPriority::High));
-        let cluster = Cluster { hosts: self.hosts.clone(), nodes: self.nodes };
+    ) -> RecordingJson<'_> {
+        violations
+            .iter()
+            .for_each(|violation| self.retain_around(violation.at_ns, MarkPriority::High));
+        let cluster = ClusterHostsJson { hosts: self.host_names.clone(), nodes: self.node_count };
         let mut free_bytes =
-            free_bytes.saturating_sub(embedded_json(&cluster).len() + RESERVED_BYTES);
+            free_bytes.saturating_sub(embedded_json(&cluster).len() + RESERVED_JSON_BYTES);
         let mut words = vec![""];
         let mut reels = BTreeMap::new();
         for (name, divisor, buffer) in self.buffers() {
-            let bytes = |row: &Row| embedded_json(&row.data(&mut words)).len() + 1;
+            let bytes = |row: &RecordedRow| embedded_json(&row.to_json_row(&mut words)).len() + 1;
             free_bytes -= buffer.trim(MarkPriority::Low, free_bytes / divisor, bytes);
-            let gaps = buffer.gaps();
-            let rows = buffer.items().map(|row| row.data(&mut words)).collect();
-            reels.insert(name, BufferData { rows, gaps });
+            let gaps = buffer.dropped_ranges();
+            let rows = buffer.items().map(|row| row.to_json_row(&mut words)).collect();
+            reels.insert(name, RowBufferJson { rows, gaps });
         }
-        RecordingData { cluster, reels, words }
+        RecordingJson { cluster, reels, words }
     }
 }
 
-impl Row {
+impl RecordedRow {
     /// Converts the row to its embedded form. New strings are appended to the string table `words`.
-    fn data(&self, words: &mut Vec<&'static str>) -> RowData<'_> {
+    fn to_json_row(&self, words: &mut Vec<&'static str>) -> RecordedRowJson<'_> {
         let mut intern = |word: &'static str| {
             words.iter().position(|known| *known == word).unwrap_or_else(|| {
                 words.push(word);
@@ -260,28 +276,49 @@ impl Row {
         let host = self.actor.host;
         let thread = intern(self.actor.thread.unwrap_or(""));
         let cause = match self.actor.cause {
-            Cause::Frame(frame) => frame as i64,
-            Cause::Timer => -1,
-            Cause::Other => 0,
+            TaskCause::Frame(frame) => frame as i64,
+            TaskCause::Timer => -1,
+            TaskCause::Other => 0,
         };
         match &self.kind {
-            RowKind::Event { source, word, text, weight } => {
+            RecordedRowKind::Event { source, name: word, text, weight } => {
                 let [kind, source, word] = ["event", source, word].map(intern);
-                RowData::Event(kind, at, host, thread, cause, source, word, text, *weight as u8)
+                RecordedRowJson::Event(
+                    kind,
+                    at,
+                    host,
+                    thread,
+                    cause,
+                    source,
+                    word,
+                    text,
+                    *weight as u8,
+                )
             }
-            RowKind::Message(m) => {
+            RecordedRowKind::Message(m) => {
                 let [kind, class, lost, trouble] =
                     ["message", m.class, m.loss_reason, m.disruption].map(intern);
                 let [arrived, read] =
                     [m.arrived_ns, m.read_ns].map(|ns| ns.map_or(-1, |ns| (ns - at) as i64));
-                RowData::Message(
-                    kind, at, host, thread, cause, m.id, m.to, class, m.bytes, arrived, read, lost,
+                RecordedRowJson::Message(
+                    kind,
+                    at,
+                    host,
+                    thread,
+                    cause,
+                    m.id,
+                    m.receiver_host,
+                    class,
+                    m.size_bytes,
+                    arrived,
+                    read,
+                    lost,
                     trouble,
                 )
             }
-            RowKind::Span { kind, to_ns, name, end } => {
-                let [kind, end] = [kind.word(), end].map(intern);
-                RowData::Span(kind, at, host, thread, cause, to_ns - at, name, end)
+            RecordedRowKind::Span { kind, to_ns, name, outcome } => {
+                let [kind, end] = [kind.name(), outcome].map(intern);
+                RecordedRowJson::Span(kind, at, host, thread, cause, to_ns - at, name, end)
             }
         }
     }

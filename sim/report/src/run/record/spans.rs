@@ -9,61 +9,61 @@ use std::collections::BTreeMap;
 
 use host::Event;
 use kernel::Time;
-use kernel::event::{ClientEvent, KernelEvent, OpEnd};
-use kernel::observe::{Actor, Busy, RunActivity};
+use kernel::event::{ClientEvent, KernelEvent, OpOutcome};
+use kernel::observe::{Actor, BusyReason, RunActivity};
 use kernel::outcome::Outcome;
-use kernel::plan::Fired;
+use kernel::plan::FiredFault;
 
 use crate::run::idle::heal_time;
 
 /// The maximum number of open spans. Beyond it, a new operation's span is closed immediately.
-const OPEN_MAX: usize = 100_000;
+const OPEN_SPANS_MAX: usize = 100_000;
 
 /// The activity that a span represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum SpanKind {
     Role,
     Pause,
-    Stall,
+    DiskStall,
     Operation,
-    Work,
-    Sync,
+    CpuWork,
+    Fsync,
 }
 
-impl Kind {
-    pub fn word(self) -> &'static str {
+impl SpanKind {
+    pub fn name(self) -> &'static str {
         match self {
-            Kind::Role => "role",
-            Kind::Pause => "pause",
-            Kind::Stall => "stall",
-            Kind::Operation => "operation",
-            Kind::Work => "work",
-            Kind::Sync => "sync",
+            SpanKind::Role => "role",
+            SpanKind::Pause => "pause",
+            SpanKind::DiskStall => "stall",
+            SpanKind::Operation => "operation",
+            SpanKind::CpuWork => "work",
+            SpanKind::Fsync => "sync",
         }
     }
 }
 
 /// A time span on one host.
 #[derive(Clone, Debug)]
-pub struct Span {
-    pub kind: Kind,
+pub struct HostSpan {
+    pub kind: SpanKind,
     pub actor: Actor,
     pub from_ns: Time,
     pub to_ns: Time,
     pub name: String,
     /// How the span ended, such as `ok` or `interrupted`. May be empty.
-    pub end: &'static str,
+    pub outcome: &'static str,
 }
 
 /// The identity of an open span: (host, kind, id within that kind).
-type Key = (usize, Kind, u64);
+type OpenSpanKey = (usize, SpanKind, u64);
 
 /// Builds spans from observed events.
 #[derive(Default)]
-pub struct Spans {
-    open: BTreeMap<Key, Span>,
+pub struct SpanBuilder {
+    open: BTreeMap<OpenSpanKey, HostSpan>,
     /// Finished spans, which the caller drains.
-    pub ended: Vec<Span>,
+    pub ended: Vec<HostSpan>,
 }
 
 /// Returns whether an event is fully represented by a span, so that it need not be recorded
@@ -75,7 +75,7 @@ pub fn is_covered_by_span(seen: &RunActivity<'_>) -> bool {
 }
 
 /// Returns the faults that fired, each with the time at which it ended.
-pub fn faults(outcome: &Outcome) -> impl Iterator<Item = (&Fired, Time)> {
+pub fn faults_with_end_times(outcome: &Outcome) -> impl Iterator<Item = (&FiredFault, Time)> {
     let last_ns = heal_time(outcome).unwrap_or(outcome.virtual_ns);
     outcome.fired.iter().filter(|fault| !fault.hosts.is_empty()).map(move |fault| {
         let due_ns = if fault.lasts == 0 { last_ns } else { fault.at.saturating_add(fault.lasts) };
@@ -83,8 +83,8 @@ pub fn faults(outcome: &Outcome) -> impl Iterator<Item = (&Fired, Time)> {
     })
 }
 
-impl Spans {
-    pub fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
+impl SpanBuilder {
+    pub fn record_activity(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
         match *seen {
             RunActivity::Event { by, event } => {
                 let any: &dyn Any = event;
@@ -93,20 +93,21 @@ impl Spans {
                 } else if let Some(event) = any.downcast_ref() {
                     self.on_client_event(at_ns, by, event);
                 } else if let Some(role) = event.role() {
-                    let term = term(&format!("{event:?}")).map(|term| format!(", term {term}"));
+                    let term = parse_term_field(&format!("{event:?}"))
+                        .map(|term| format!(", term {term}"));
                     let name = role.word.to_string() + &term.unwrap_or_default();
-                    self.begin(at_ns, by, (Kind::Role, 0), name);
+                    self.begin(at_ns, by, (SpanKind::Role, 0), name);
                 }
             }
-            RunActivity::Began { by, ticket, what: Busy::Work(kind) } => {
-                self.begin(at_ns, by, (Kind::Work, ticket), kind.into());
+            RunActivity::Began { by, ticket, what: BusyReason::Work(kind) } => {
+                self.begin(at_ns, by, (SpanKind::CpuWork, ticket), kind.into());
             }
-            RunActivity::Began { by, ticket, what: Busy::Sync(class) } => {
-                self.begin(at_ns, by, (Kind::Sync, ticket), format!("fsync {class}"));
+            RunActivity::Began { by, ticket, what: BusyReason::Sync(class) } => {
+                self.begin(at_ns, by, (SpanKind::Fsync, ticket), format!("fsync {class}"));
             }
             RunActivity::Ended { host, ticket } => {
-                self.end(at_ns, (host, Kind::Work, ticket), "");
-                self.end(at_ns, (host, Kind::Sync, ticket), "");
+                self.end(at_ns, (host, SpanKind::CpuWork, ticket), "");
+                self.end(at_ns, (host, SpanKind::Fsync, ticket), "");
             }
             _ => {}
         }
@@ -115,24 +116,28 @@ impl Spans {
     fn on_kernel_event(&mut self, at_ns: Time, by: Actor, event: &KernelEvent) {
         let mut begin = |kind, name: &str| self.begin(at_ns, by, (kind, 0), name.into());
         match event {
-            KernelEvent::Booted { .. } => begin(Kind::Role, "up"),
-            KernelEvent::Paused => begin(Kind::Pause, "paused"),
-            KernelEvent::DiskStalled => begin(Kind::Stall, "disk stalled"),
-            KernelEvent::Resumed { .. } => self.end(at_ns, (by.host, Kind::Pause, 0), ""),
-            KernelEvent::DiskGoesOn { .. } => self.end(at_ns, (by.host, Kind::Stall, 0), ""),
+            KernelEvent::Booted { .. } => begin(SpanKind::Role, "up"),
+            KernelEvent::Paused => begin(SpanKind::Pause, "paused"),
+            KernelEvent::DiskStalled => begin(SpanKind::DiskStall, "disk stalled"),
+            KernelEvent::Resumed { .. } => self.end(at_ns, (by.host, SpanKind::Pause, 0), ""),
+            KernelEvent::DiskGoesOn { .. } => {
+                self.end(at_ns, (by.host, SpanKind::DiskStall, 0), "")
+            }
             KernelEvent::Collected { ns, .. } => {
                 self.begin(
                     at_ns.saturating_sub(*ns),
                     by,
-                    (Kind::Pause, 1),
+                    (SpanKind::Pause, 1),
                     "garbage collection".into(),
                 );
-                self.end(at_ns, (by.host, Kind::Pause, 1), "");
+                self.end(at_ns, (by.host, SpanKind::Pause, 1), "");
             }
             _ if event.role().is_some() => {
-                begin(Kind::Role, &format!("down, {}", event.word().replace('_', " ")));
-                let process_spans = (by.host, Kind::Operation, 0)..=(by.host, Kind::Sync, u64::MAX);
-                let keys: Vec<Key> = self.open.range(process_spans).map(|(key, _)| *key).collect();
+                begin(SpanKind::Role, &format!("down, {}", event.word().replace('_', " ")));
+                let process_spans =
+                    (by.host, SpanKind::Operation, 0)..=(by.host, SpanKind::Fsync, u64::MAX);
+                let keys: Vec<OpenSpanKey> =
+                    self.open.range(process_spans).map(|(key, _)| *key).collect();
                 keys.into_iter().for_each(|key| self.end(at_ns, key, "interrupted"));
             }
             _ => {}
@@ -142,20 +147,20 @@ impl Spans {
     fn on_client_event(&mut self, at_ns: Time, by: Actor, event: &ClientEvent) {
         match event {
             ClientEvent::Invoked { op, .. } => {
-                self.begin(at_ns, by, (Kind::Operation, *op), event.text());
-                if self.open.len() > OPEN_MAX {
-                    self.end(at_ns, (by.host, Kind::Operation, *op), "end not recorded");
+                self.begin(at_ns, by, (SpanKind::Operation, *op), event.text());
+                if self.open.len() > OPEN_SPANS_MAX {
+                    self.end(at_ns, (by.host, SpanKind::Operation, *op), "end not recorded");
                 }
             }
             ClientEvent::Returned { op, end, version, .. } => {
-                let key = (by.host, Kind::Operation, *op);
+                let key = (by.host, SpanKind::Operation, *op);
                 if let Some(span) = self.open.get_mut(&key).filter(|_| *version > 0) {
                     span.name.push_str(&format!(", version {version}"));
                 }
                 let end = match end {
-                    OpEnd::Ok => "ok",
-                    OpEnd::Fail => "failed",
-                    OpEnd::Unknown => "unknown",
+                    OpOutcome::Ok => "ok",
+                    OpOutcome::Fail => "failed",
+                    OpOutcome::Unknown => "unknown",
                 };
                 self.end(at_ns, key, end);
             }
@@ -165,34 +170,37 @@ impl Spans {
 
     /// Starts a span, and ends the open span with the same key. Does nothing if that span has the
     /// same name.
-    fn begin(&mut self, at_ns: Time, by: Actor, (kind, id): (Kind, u64), name: String) {
+    fn begin(&mut self, at_ns: Time, by: Actor, (kind, id): (SpanKind, u64), name: String) {
         let key = (by.host, kind, id);
         if self.open.get(&key).is_none_or(|open| open.name != name) {
             self.end(at_ns, key, "");
-            self.open
-                .insert(key, Span { kind, actor: by, from_ns: at_ns, to_ns: at_ns, name, end: "" });
+            self.open.insert(
+                key,
+                HostSpan { kind, actor: by, from_ns: at_ns, to_ns: at_ns, name, outcome: "" },
+            );
         }
     }
 
-    fn end(&mut self, to_ns: Time, key: Key, end: &'static str) {
-        self.ended.extend(self.open.remove(&key).map(|span| Span { to_ns, end, ..span }));
+    fn end(&mut self, to_ns: Time, key: OpenSpanKey, outcome: &'static str) {
+        self.ended.extend(self.open.remove(&key).map(|span| HostSpan { to_ns, outcome, ..span }));
     }
 
     /// Ends all open spans at the end of the run.
     pub fn end_all(&mut self, to_ns: Time) {
         for span in std::mem::take(&mut self.open).into_values() {
-            let end = if matches!(span.kind, Kind::Role | Kind::Pause | Kind::Stall) {
-                ""
-            } else {
-                "unfinished"
-            };
-            self.ended.push(Span { to_ns, end, ..span });
+            let outcome =
+                if matches!(span.kind, SpanKind::Role | SpanKind::Pause | SpanKind::DiskStall) {
+                    ""
+                } else {
+                    "unfinished"
+                };
+            self.ended.push(HostSpan { to_ns, outcome, ..span });
         }
     }
 }
 
 /// Extracts the `term` field from an event's `Debug` output.
-fn term(fields: &str) -> Option<u64> {
+fn parse_term_field(fields: &str) -> Option<u64> {
     fields.split_once(" term: ")?.1.split([',', ' ']).next()?.parse().ok()
 }
 
@@ -202,22 +210,31 @@ mod tests {
 
     #[test]
     fn term_ignores_fields_with_a_similar_name() {
-        assert_eq!(term("Leader { last_term: 3, term: 4 }"), Some(4));
-        assert_eq!(term("Leader { term: 14, last_term: 3 }"), Some(14));
-        assert_eq!(term("Primary { last_term: 3 }"), None);
+        assert_eq!(parse_term_field("Leader { last_term: 3, term: 4 }"), Some(4));
+        assert_eq!(parse_term_field("Leader { term: 14, last_term: 3 }"), Some(14));
+        assert_eq!(parse_term_field("Primary { last_term: 3 }"), None);
     }
 
     #[test]
     fn crash_interrupts_the_hosts_fsyncs_but_not_its_disk_stall() {
-        let mut spans = Spans::default();
+        let mut spans = SpanBuilder::default();
         let on = |host| Actor { host, ..Actor::default() };
-        spans.see(1, &RunActivity::Event { by: on(0), event: &KernelEvent::DiskStalled });
+        spans.record_activity(
+            1,
+            &RunActivity::Event { by: on(0), event: &KernelEvent::DiskStalled },
+        );
         for host in [0, 1] {
-            spans.see(2, &RunActivity::Began { by: on(host), ticket: 7, what: Busy::Sync("wal") });
+            spans.record_activity(
+                2,
+                &RunActivity::Began { by: on(host), ticket: 7, what: BusyReason::Sync("wal") },
+            );
         }
-        spans.see(3, &RunActivity::Event { by: on(0), event: &KernelEvent::Crashed { tasks: 1 } });
+        spans.record_activity(
+            3,
+            &RunActivity::Event { by: on(0), event: &KernelEvent::Crashed { tasks: 1 } },
+        );
         spans.end_all(9);
-        let actual: Vec<_> = spans.ended.iter().map(|s| (&*s.name, s.to_ns, s.end)).collect();
+        let actual: Vec<_> = spans.ended.iter().map(|s| (&*s.name, s.to_ns, s.outcome)).collect();
         let want = [
             ("fsync wal", 3, "interrupted"),
             ("down, crashed", 9, ""),

@@ -5,97 +5,114 @@
 
 use std::collections::BTreeSet;
 
-use kernel::evidence::{Evidence, Operation};
-use kernel::outcome::{Line, Outcome, Verdict, Violation};
+use kernel::evidence::{CheckEvidence, ViolationOperation};
+use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
 
 use crate::run::idle;
-use crate::table::{row, table, wrapped};
-use crate::terminal::Paint;
-use crate::text::{clipped, counted, seconds};
+use crate::table::{render_table, table_row, wrap_text};
+use crate::terminal::ColourMode;
+use crate::text::{format_count, format_seconds, truncate_with_ellipsis};
 
 /// The width at which sentences wrap.
-const WIDTH: usize = 100;
+const WRAP_WIDTH: usize = 100;
 /// The number of output lines to quote, divided among the hosts. Each host gets at least
-/// `OUTPUT_LINES_MIN`.
-const OUTPUT_LINES: usize = 12;
-const OUTPUT_LINES_MIN: usize = 3;
-const OUTPUT_CHARS_MAX: usize = 200;
+/// `QUOTED_LINES_PER_HOST_MIN`.
+const QUOTED_LINES_TOTAL: usize = 12;
+const QUOTED_LINES_PER_HOST_MIN: usize = 3;
+const QUOTED_LINE_CHARS_MAX: usize = 200;
 
 /// Renders what a run that did not fail has tested: the operations checked, the faults that had an
 /// effect, and the checks that held. For any verdict, also lists the excused violations.
-pub fn checked_summary(outcome: &Outcome, evidence: &Evidence, paint: Paint) -> String {
+pub fn render_checked_summary(
+    outcome: &Outcome,
+    evidence: &CheckEvidence,
+    paint: ColourMode,
+) -> String {
     let excuses = outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
-    let excused: String = excuses.map(|text| wrapped(&text, 2, WIDTH)).collect();
+    let excused: String = excuses.map(|text| wrap_text(&text, 2, WRAP_WIDTH)).collect();
     if !matches!(outcome.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown) {
         return excused;
     }
-    let counts = evidence.counts.iter().map(|count| counted(count.count, count.what));
-    let checked: Vec<String> = counts.chain([faults(outcome, paint)]).collect();
-    format!("  {}\n  {}\n{excused}", checked.join(", "), checks(outcome, evidence, paint))
+    let counts = evidence.checked_counts.iter().map(|count| format_count(count.count, count.what));
+    let checked: Vec<String> = counts.chain([describe_faults_injected(outcome, paint)]).collect();
+    format!(
+        "  {}\n  {}\n{excused}",
+        checked.join(", "),
+        describe_checks_held(outcome, evidence, paint)
+    )
 }
 
-fn checks(outcome: &Outcome, evidence: &Evidence, paint: Paint) -> String {
+fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, paint: ColourMode) -> String {
     if outcome.watched == 0 {
         return paint.warn("no check is enabled, so nothing could fail");
     }
     let violated: BTreeSet<&str> = outcome.violations.iter().map(|v| v.check.as_str()).collect();
-    let idle = &evidence.not_exercised;
-    let held =
-        counted(outcome.watched.saturating_sub((violated.len() + idle.len()) as u64), "checks");
+    let idle = &evidence.unexercised_checks;
+    let held = format_count(
+        outcome.watched.saturating_sub((violated.len() + idle.len()) as u64),
+        "checks",
+    );
     match idle.as_slice() {
         [] => format!("{held} held"),
         _ => format!("{held} held; not exercised: {}", idle.join(", ")),
     }
 }
 
-fn faults(outcome: &Outcome, paint: Paint) -> String {
+fn describe_faults_injected(outcome: &Outcome, paint: ColourMode) -> String {
     let drawn: u64 = outcome.faults.iter().map(|fault| fault.drawn).sum();
     match drawn.saturating_sub(outcome.idle.len() as u64) {
         0 if drawn > 0 => {
             paint.warn(&format!("no fault had an effect: {}", idle::no_effect_reasons(outcome)))
         }
-        injected => counted(injected, "faults injected"),
+        injected => format_count(injected, "faults injected"),
     }
 }
 
 /// Renders why the run is `vacuous` or `unknown`. For other verdicts, renders only a mistake in the
 /// test, if there is one.
-pub fn inconclusive_reasons(outcome: &Outcome, evidence: &Evidence) -> String {
+pub fn render_why_inconclusive(outcome: &Outcome, evidence: &CheckEvidence) -> String {
     let verdict = outcome.verdict;
     if matches!(verdict, Verdict::Vacuous | Verdict::Unknown) {
-        return outcome.undecided.iter().map(|why| labelled(verdict.word(), why)).collect();
+        return outcome.undecided.iter().map(|why| format_labelled(verdict.word(), why)).collect();
     }
-    evidence.mistake.iter().map(|mistake| labelled("note", &mistake.text)).collect()
+    evidence.test_mistake.iter().map(|mistake| format_labelled("note", &mistake.text)).collect()
 }
 
 /// Renders the client operations involved in the violation.
-pub fn operations(evidence: &Evidence) -> Option<String> {
-    let cells = |operation: &Operation| {
-        let completed = operation.completed_ns.map_or("never".to_string(), seconds);
+pub fn render_involved_ops(evidence: &CheckEvidence) -> Option<String> {
+    let cells = |operation: &ViolationOperation| {
+        let completed = operation.completed_ns.map_or("never".to_string(), format_seconds);
         let mark = if operation.blamed { "!" } else { "" };
-        row([mark, &operation.host, &seconds(operation.invoked_ns), &completed, &operation.text])
+        table_row([
+            mark,
+            &operation.host,
+            &format_seconds(operation.invoked_ns),
+            &completed,
+            &operation.text,
+        ])
     };
-    let mut rows = vec![row(["", "client", "invoked", "completed", "operation"])];
-    rows.extend(evidence.operations.iter().map(cells));
-    (rows.len() > 1).then(|| table(rows, 2, None))
+    let mut rows = vec![table_row(["", "client", "invoked", "completed", "operation"])];
+    rows.extend(evidence.violation_operations.iter().map(cells));
+    (rows.len() > 1).then(|| render_table(rows, 2, None))
 }
 
 /// Renders the last lines that the servers, and the clients involved, printed before the violation.
-pub fn last_output(outcome: &Outcome, violation: &Violation) -> Option<String> {
+pub fn render_last_output(outcome: &Outcome, violation: &Violation) -> Option<String> {
     let is_involved =
-        |line: &Line| line.host.starts_with('n') || violation.hosts.contains(&line.host);
+        |line: &RunTraceLine| line.host.starts_with('n') || violation.hosts.contains(&line.host);
     let printed = outcome.trace.iter().filter(|line| line.word == "printed");
-    let printed: Vec<&Line> =
+    let printed: Vec<&RunTraceLine> =
         printed.filter(|line| line.at <= violation.at_ns && is_involved(line)).collect();
     let hosts: BTreeSet<&str> = printed.iter().map(|line| line.host.as_str()).collect();
-    let lines_per_host = OUTPUT_LINES.checked_div(hosts.len())?.max(OUTPUT_LINES_MIN);
+    let lines_per_host =
+        QUOTED_LINES_TOTAL.checked_div(hosts.len())?.max(QUOTED_LINES_PER_HOST_MIN);
     let mut text = "  last output\n".to_string();
     for host in hosts {
         let host_lines: Vec<_> = printed.iter().filter(|line| line.host == host).collect();
         for line in &host_lines[host_lines.len().saturating_sub(lines_per_host)..] {
             let output = line.text.strip_prefix("prints: ").unwrap_or(&line.text);
-            let output = clipped(output, OUTPUT_CHARS_MAX);
-            text.push_str(&format!("    {}  {host} | {output}\n", seconds(line.at)));
+            let output = truncate_with_ellipsis(output, QUOTED_LINE_CHARS_MAX);
+            text.push_str(&format!("    {}  {host} | {output}\n", format_seconds(line.at)));
         }
     }
     Some(text)
@@ -103,8 +120,9 @@ pub fn last_output(outcome: &Outcome, violation: &Violation) -> Option<String> {
 
 /// Renders `label: text`. The first line is wrapped; any further lines are a program's output, and
 /// are only indented.
-pub fn labelled(label: &str, text: &str) -> String {
+pub fn format_labelled(label: &str, text: &str) -> String {
     let mut lines = text.lines();
-    let sentence = wrapped(&format!("{label}: {}", lines.next().unwrap_or_default()), 2, WIDTH);
+    let sentence =
+        wrap_text(&format!("{label}: {}", lines.next().unwrap_or_default()), 2, WRAP_WIDTH);
     lines.fold(sentence, |all, line| format!("{all}    {line}\n"))
 }

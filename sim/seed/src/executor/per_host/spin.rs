@@ -15,34 +15,34 @@ use crate::Time;
 use crate::madsim_clock::MadsimClock;
 
 /// About 10 ms, and prime so that probes do not stay in step with a node's own timers.
-const PROBE_EVERY_NS: Time = 9_999_991;
+const SPIN_PROBE_INTERVAL_NS: Time = 9_999_991;
 /// The number of consecutive busy probes that counts as a livelock. That is over a million polls,
 /// the same limit as for a host task.
 const BUSY_PROBES_MAX: u32 = 10;
 /// The number of probes between two cleanups of madsim's task list.
 const PROBES_PER_CLEANUP: Time = 100;
 
-/// Sets a timer every [`PROBE_EVERY_NS`], and counts those that find madsim busy.
+/// Sets a timer every [`SPIN_PROBE_INTERVAL_NS`], and counts those that find madsim busy.
 pub(super) struct SpinDetector {
     clock: MadsimClock,
     /// The deadline of the pending probe.
-    deadline: Time,
-    busy_in_a_row: Arc<AtomicU32>,
+    probe_deadline: Time,
+    consecutive_busy_probes: Arc<AtomicU32>,
 }
 
-struct Probe {
+struct SpinProbe {
     clock: MadsimClock,
     deadline: Time,
-    busy_in_a_row: Arc<AtomicU32>,
+    consecutive_busy_probes: Arc<AtomicU32>,
     waker: Waker,
 }
 
-impl Wake for Probe {
-    fn wake(self: Arc<Probe>) {
+impl Wake for SpinProbe {
+    fn wake(self: Arc<SpinProbe>) {
         if self.clock.now() < self.deadline {
-            self.busy_in_a_row.store(0, Ordering::Relaxed);
+            self.consecutive_busy_probes.store(0, Ordering::Relaxed);
         } else {
-            self.busy_in_a_row.fetch_add(1, Ordering::Relaxed);
+            self.consecutive_busy_probes.fetch_add(1, Ordering::Relaxed);
         }
         self.waker.wake_by_ref();
     }
@@ -50,29 +50,29 @@ impl Wake for Probe {
 
 impl SpinDetector {
     pub fn new(clock: MadsimClock) -> SpinDetector {
-        SpinDetector { clock, deadline: 0, busy_in_a_row: Arc::default() }
+        SpinDetector { clock, probe_deadline: 0, consecutive_busy_probes: Arc::default() }
     }
 
     /// If the pending probe has fired, sets the next one, which wakes `waker`. Returns the
     /// description of a livelock if there is one.
-    pub fn probe(&mut self, now: Time, waker: &Waker, handle: &Handle) -> Option<String> {
-        if now < self.deadline {
+    pub fn check_and_rearm(&mut self, now: Time, waker: &Waker, handle: &Handle) -> Option<String> {
+        if now < self.probe_deadline {
             return None;
         }
-        let number = now / PROBE_EVERY_NS + 1;
+        let number = now / SPIN_PROBE_INTERVAL_NS + 1;
         if number.is_multiple_of(PROBES_PER_CLEANUP) {
             // madsim remembers every finished task until the tasks are counted.
             handle.metrics().num_tasks();
         }
-        self.deadline = number * PROBE_EVERY_NS;
-        let probe = Probe {
+        self.probe_deadline = number * SPIN_PROBE_INTERVAL_NS;
+        let probe = SpinProbe {
             clock: self.clock.clone(),
-            deadline: self.deadline,
-            busy_in_a_row: self.busy_in_a_row.clone(),
+            deadline: self.probe_deadline,
+            consecutive_busy_probes: self.consecutive_busy_probes.clone(),
             waker: waker.clone(),
         };
-        self.clock.wake_at(self.deadline, &Waker::from(Arc::new(probe)));
-        (self.busy_in_a_row.load(Ordering::Relaxed) >= BUSY_PROBES_MAX).then(|| {
+        self.clock.wake_at(self.probe_deadline, &Waker::from(Arc::new(probe)));
+        (self.consecutive_busy_probes.load(Ordering::Relaxed) >= BUSY_PROBES_MAX).then(|| {
             "madsim tasks ran for 100 ms of virtual time without ever waiting; look for a loop around \
              `yield_now`, or tasks that keep waking each other"
                 .to_string()

@@ -19,8 +19,8 @@ pub struct DamageReport {
 
 impl DamageReport {
     pub(super) fn add(&mut self, revealed: RevealedDamage) {
-        self.damaged |= revealed.damaged;
+        self.damaged |= revealed.is_damaged;
         self.forgot |= revealed.lost_silently;
-        self.lines.extend(revealed.plan_entries);
+        self.lines.extend(revealed.causing_plan_entries);
     }
 }

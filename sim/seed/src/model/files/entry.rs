@@ -13,14 +13,14 @@ pub(super) enum JournalEntry {
     Rename {
         from: String,
         to: String,
-        replaced: Option<FileNo>,
+        replaced_file: Option<FileNo>,
     },
     /// Renames the prefix `from` to `to` in all names. Both end in `/`, and there were no files
     /// below `to`.
-    RenameAll {
+    RenamePrefix {
         from: String,
         to: String,
-        replaced: Option<FileNo>,
+        replaced_file: Option<FileNo>,
     },
     Remove {
         path: String,
@@ -30,21 +30,20 @@ pub(super) enum JournalEntry {
 
 impl JournalEntry {
     /// The file that this operation left without a name.
-    pub(super) fn detached(&self) -> Option<FileNo> {
+    pub(super) fn unlinked_file(&self) -> Option<FileNo> {
         match self {
             JournalEntry::Create { .. } => None,
-            JournalEntry::Rename { replaced, .. } | JournalEntry::RenameAll { replaced, .. } => {
-                *replaced
-            }
+            JournalEntry::Rename { replaced_file, .. }
+            | JournalEntry::RenamePrefix { replaced_file, .. } => *replaced_file,
             JournalEntry::Remove { file, .. } => Some(*file),
         }
     }
 
-    pub(super) fn touches(&self, name: &str) -> bool {
+    pub(super) fn affects_path(&self, name: &str) -> bool {
         match self {
             JournalEntry::Create { path } | JournalEntry::Remove { path, .. } => path == name,
             JournalEntry::Rename { from, to, .. } => from == name || to == name,
-            JournalEntry::RenameAll { from, to, .. } => {
+            JournalEntry::RenamePrefix { from, to, .. } => {
                 name.starts_with(from) || name.starts_with(to)
             }
         }

@@ -13,17 +13,23 @@ use super::damage_report::DamageReport;
 use super::{FileNo, Files, SyncMark};
 use crate::model::Time;
 use crate::model::inode::{Inode, RevealedDamage};
-use crate::model::latent::{Cause, DamageVisibility, DeviceContents};
+use crate::model::latent::{DamageCause, DamageVisibility, DeviceContents};
 
 impl Files {
     /// Returns the damage that has become visible since the last call.
+    pub fn take_damage_report(&mut self) -> DamageReport {
+        std::mem::take(&mut self.pending_damage_report)
+    }
+
+    /// The released name of [`Self::take_damage_report`].
+    #[doc(hidden)]
     pub fn take_toll(&mut self) -> DamageReport {
-        std::mem::take(&mut self.damage)
+        self.take_damage_report()
     }
 
     pub(super) fn reveal_damage(&mut self, when: DamageVisibility) {
         for inode in self.inodes.values_mut() {
-            self.damage.add(inode.reveal_damage(when));
+            self.pending_damage_report.add(inode.reveal_damage(when));
         }
         self.update_has_bad_ranges();
     }
@@ -38,87 +44,138 @@ impl Files {
         match mark.file {
             Some(file) => {
                 if let Some(inode) = self.inodes.get_mut(&file) {
-                    inode.add_lying_fsync(mark.mark, at);
+                    inode.add_lying_fsync(mark.log_position, at);
                 }
             }
-            None => self.journal_acked = self.journal_acked.max(mark.mark),
+            None => self.falsely_acked_seq = self.falsely_acked_seq.max(mark.log_position),
         }
     }
 
     /// Makes the data of lying file fsyncs durable if their time has come.
-    pub fn settle(&mut self, now: Time) {
+    pub fn complete_lying_fsyncs(&mut self, now: Time) {
         self.inodes.values_mut().for_each(|inode| inode.complete_lying_fsyncs(now));
     }
 
+    /// The released name of [`Self::complete_lying_fsyncs`].
+    #[doc(hidden)]
+    pub fn settle(&mut self, now: Time) {
+        self.complete_lying_fsyncs(now)
+    }
+
     /// Makes the operations covered by lying directory fsyncs durable.
+    pub fn complete_lying_dir_fsyncs(&mut self) {
+        self.sync_end(SyncMark { file: None, log_position: self.falsely_acked_seq });
+    }
+
+    /// The released name of [`Self::complete_lying_dir_fsyncs`].
+    #[doc(hidden)]
     pub fn settle_dir(&mut self) {
-        self.sync_end(SyncMark { file: None, mark: self.journal_acked });
+        self.complete_lying_dir_fsyncs()
     }
 
     /// The number of directory operations that were acknowledged as durable but are not.
+    pub fn falsely_acked_dir_ops(&self) -> u64 {
+        self.falsely_acked_seq
+            .saturating_sub(self.journal_first_seq)
+            .min(self.dir_journal.len() as u64)
+    }
+
+    /// The released name of [`Self::falsely_acked_dir_ops`].
+    #[doc(hidden)]
     pub fn believed_names(&self) -> u64 {
-        self.journal_acked.saturating_sub(self.journal_first).min(self.journal.len() as u64)
+        self.falsely_acked_dir_ops()
     }
 
     /// Fails an fsync of a file. The changes that it covered count as clean, but never reach the
     /// device.
-    pub fn sync_failed(&mut self, mark: SyncMark, cause: Cause) {
+    pub fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) {
         let Some(file) = mark.file else { return };
         let mut revealed = RevealedDamage::default();
         // A deleted file has nothing to lose.
-        let _ = self.change(file, |inode| revealed = inode.sync_failed(mark.mark, cause));
-        self.damage.add(revealed);
+        let _ =
+            self.modify_inode(file, |inode| revealed = inode.sync_failed(mark.log_position, cause));
+        self.pending_damage_report.add(revealed);
         self.update_has_bad_ranges();
     }
 
     /// Drops the file's last `count` changes on their way to the device (lost writes).
-    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: Cause) {
+    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) {
         if let Some(inode) = self.inodes.get_mut(&file) {
-            inode.lose_last(count, cause);
+            inode.lose_last_changes(count, cause);
         }
     }
 
     /// The offset and length of the file's last write.
     pub fn last_write(&self, file: FileNo) -> Option<(u64, u64)> {
-        self.inodes.get(&file)?.last_write()
+        self.inodes.get(&file)?.last_unsynced_write()
     }
 
     /// Puts `rope` on the device at `at`, truncated to the file's length, while the page cache
     /// still serves the old bytes. Returns the number of bytes replaced.
-    pub fn overlay(&mut self, file: FileNo, at: u64, rope: &Chunks, cause: Cause) -> u64 {
+    pub fn overwrite_on_device(
+        &mut self,
+        file: FileNo,
+        at: u64,
+        rope: &Chunks,
+        cause: DamageCause,
+    ) -> u64 {
         let Some(inode) = self.inodes.get_mut(&file) else { return 0 };
         let len = rope.len().min(inode.len().saturating_sub(at));
         inode.add_latent_damage(
             at,
             len,
-            DeviceContents::Bytes(Inode::rope_to_extents(at, rope, len)),
+            DeviceContents::Bytes(Inode::chunks_to_extents(at, rope, len)),
             cause,
         );
         len
     }
 
+    /// The released name of [`Self::overwrite_on_device`].
+    #[doc(hidden)]
+    pub fn overlay(&mut self, file: FileNo, at: u64, rope: &Chunks, cause: DamageCause) -> u64 {
+        self.overwrite_on_device(file, at, rope, cause)
+    }
+
     /// Flips bits of this range on the device.
-    pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: Cause) {
+    pub fn flip_bits(
+        &mut self,
+        file: FileNo,
+        (at, len): (u64, u64),
+        seed: u64,
+        cause: DamageCause,
+    ) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
-        let bytes = inode.flipped(at, len, seed);
+        let bytes = inode.read_with_flipped_bits(at, len, seed);
         inode.add_latent_damage(at, len, DeviceContents::Bytes(bytes), cause);
         self.reveal_if_immediate(file, cause);
     }
 
+    /// The released name of [`Self::flip_bits`].
+    #[doc(hidden)]
+    pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: DamageCause) {
+        self.flip_bits(file, (at, len), seed, cause)
+    }
+
     /// Makes this range unreadable.
-    pub fn spoil(&mut self, file: FileNo, (at, len): (u64, u64), cause: Cause) {
+    pub fn make_unreadable(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         inode.add_latent_damage(at, len, DeviceContents::Unreadable, cause);
         self.reveal_if_immediate(file, cause);
     }
 
-    fn reveal_if_immediate(&mut self, file: FileNo, cause: Cause) {
+    /// The released name of [`Self::make_unreadable`].
+    #[doc(hidden)]
+    pub fn spoil(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
+        self.make_unreadable(file, (at, len), cause)
+    }
+
+    fn reveal_if_immediate(&mut self, file: FileNo, cause: DamageCause) {
         if cause.shows == DamageVisibility::Now {
             let mut revealed = RevealedDamage::default();
             // Cannot fail, because the caller has just found the file.
-            let _ =
-                self.change(file, |inode| revealed = inode.reveal_damage(DamageVisibility::Now));
-            self.damage.add(revealed);
+            let _ = self
+                .modify_inode(file, |inode| revealed = inode.reveal_damage(DamageVisibility::Now));
+            self.pending_damage_report.add(revealed);
             self.update_has_bad_ranges();
         }
     }
@@ -128,7 +185,7 @@ impl Files {
         if !self.has_bad_ranges {
             return None;
         }
-        self.inodes.get(&file)?.unreadable(at, at.saturating_add(len))
+        self.inodes.get(&file)?.unreadable_cause(at, at.saturating_add(len))
     }
 
     /// Reads past the page cache: where an fsync failed, the device still has the old contents.
@@ -137,36 +194,54 @@ impl Files {
     }
 
     /// Whether this range contains fault damage that has not been overwritten.
-    pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
+    pub fn overlaps_corruption(&self, file: FileNo, at: u64, len: u64) -> bool {
         let find = |inode: &Inode| inode.overlaps_corruption(at, at.saturating_add(len));
         self.has_bad_ranges && self.inodes.get(&file).is_some_and(find)
+    }
+
+    /// The released name of [`Self::overlaps_corruption`].
+    #[doc(hidden)]
+    pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
+        self.overlaps_corruption(file, at, len)
     }
 
     /// The length of the prefix of a file in which corruption is detectable by checksums. This is
     /// all durable data or, with `spare_end`, only data that was followed by several later fsyncs
     /// of the file.
-    pub fn sound_len(&self, path: &str, spare_end: bool) -> u64 {
+    pub fn corruptible_len(&self, path: &str, spare_end: bool) -> u64 {
         let durable = self.durable_len(path);
-        let inode = self.names.get(path).map(|file| &self.inodes[file]);
+        let inode = self.dir_entries.get(path).map(|file| &self.inodes[file]);
         inode.map_or(0, |inode| inode.corruptible_len(spare_end).min(durable))
     }
 
+    /// The released name of [`Self::corruptible_len`].
+    #[doc(hidden)]
+    pub fn sound_len(&self, path: &str, spare_end: bool) -> u64 {
+        self.corruptible_len(path, spare_end)
+    }
+
     /// Returns a copy of the disk as it would be after a power loss that drops all unsynced data.
-    pub fn copy(&self) -> Files {
+    pub fn durable_copy(&self) -> Files {
         let mut copy = self.clone();
         copy.power_loss(&mut |_, _| 0, None);
-        copy.damage = DamageReport::default();
+        copy.pending_damage_report = DamageReport::default();
         copy
+    }
+
+    /// The released name of [`Self::durable_copy`].
+    #[doc(hidden)]
+    pub fn copy(&self) -> Files {
+        self.durable_copy()
     }
 
     /// Replaces this disk with `with`. File numbers keep counting up, so that none is reused.
     pub fn replace(&mut self, with: Files) {
-        let next_file = self.next_file.max(with.next_file);
-        *self = Files { next_file, limit: self.limit, ..with };
+        let next_file_no = self.next_file_no.max(with.next_file_no);
+        *self = Files { next_file_no, fault_limit_bytes: self.fault_limit_bytes, ..with };
     }
 
     /// Erases the disk.
     pub fn wipe(&mut self) {
-        self.replace(Files::new(host::unit::Size(self.capacity)));
+        self.replace(Files::new(host::unit::Size(self.capacity_bytes)));
     }
 }

@@ -13,62 +13,66 @@
 use bytes::Bytes;
 use host::Chunks;
 
-use super::damage::{CorruptRange, RevealedDamage, Sector, Tear};
-use super::{Inode, Time, Undo, clip};
+use super::damage::{CorruptRange, RevealedDamage, SectorOutcome, SectorTearing};
+use super::{Inode, Time, UndoRecord, clip_extents};
 use crate::model::extents::ExtentList;
-use crate::model::latent::{Cause, DamageKind, DamageVisibility, DeviceContents, LatentRange};
+use crate::model::latent::{
+    DamageCause, DamageKind, DamageVisibility, DeviceContents, LatentRange,
+};
 
 impl Inode {
     /// Whether the file has any damage, latent or visible.
     pub(super) fn has_damage(&self) -> bool {
         !(self.latent_damage.is_empty()
-            && self.unreadable.is_empty()
+            && self.unreadable_ranges.is_empty()
             && self.corrupt_ranges.is_empty())
     }
 
     /// Whether this range contains fault damage that has not been overwritten.
     pub fn overlaps_corruption(&self, from: u64, to: u64) -> bool {
-        self.corrupt_ranges.iter().any(|h| h.repaired_at.is_none() && h.from < to && from < h.to)
+        self.corrupt_ranges
+            .iter()
+            .any(|h| h.repair_log_position.is_none() && h.start_offset < to && from < h.end_offset)
     }
 
     /// Whether any read could hit an unreadable or corrupt range, now or after a power loss.
     pub fn has_bad_ranges(&self) -> bool {
-        !(self.unreadable.is_empty() && self.corrupt_ranges.is_empty())
+        !(self.unreadable_ranges.is_empty() && self.corrupt_ranges.is_empty())
     }
 
     /// Marks ranges as corrupt again if the writes that repaired them are not durable.
     pub(super) fn undo_unsynced_repairs(&mut self) {
-        let durable = self.first_seq;
+        let durable = self.log_first_seq;
         self.corrupt_ranges.retain(|range| !range.is_repaired_by(durable));
         for range in &mut self.corrupt_ranges {
-            range.repaired_at = None;
+            range.repair_log_position = None;
         }
     }
 
     /// Clears the damage in a range that was overwritten or truncated.
-    pub(super) fn repair(&mut self, from: u64, to: u64) {
-        self.latent_damage.repair(from, to);
+    pub(super) fn clear_range_damage(&mut self, from: u64, to: u64) {
+        self.latent_damage.clear_range(from, to);
         let split_around = |(a, b, plan_entry): (u64, u64, usize)| {
             [(a, b.min(from), plan_entry), (a.max(to), b, plan_entry)]
         };
-        let bad = std::mem::take(&mut self.unreadable);
-        self.unreadable =
+        let bad = std::mem::take(&mut self.unreadable_ranges);
+        self.unreadable_ranges =
             bad.into_iter().flat_map(split_around).filter(|(a, b, _)| a < b).collect();
-        let mark = self.mark();
+        let mark = self.log_end_position();
         let corrupt = std::mem::take(&mut self.corrupt_ranges);
         self.corrupt_ranges =
             corrupt.into_iter().flat_map(|h| h.split_repaired(from, to, mark)).collect();
     }
 
     /// The log position up to which lying fsyncs have acknowledged.
-    pub(super) fn acked_mark(&self) -> u64 {
+    pub(super) fn falsely_acked_position(&self) -> u64 {
         self.lying_fsyncs.iter().map(|(_, mark)| *mark).max().unwrap_or(0)
     }
 
     /// Records a lying fsync up to `mark`. Its data becomes durable at `at`, unless a power loss
     /// comes first.
     pub fn add_lying_fsync(&mut self, mark: u64, at: Time) {
-        if mark > self.first_seq {
+        if mark > self.log_first_seq {
             self.lying_fsyncs.push((at, mark));
         }
     }
@@ -78,29 +82,30 @@ impl Inode {
         let due =
             self.lying_fsyncs.iter().filter(|(at, _)| *at <= now).map(|(_, mark)| *mark).max();
         if let Some(mark) = due {
-            self.sync(mark);
+            self.sync_up_to(mark);
         }
     }
 
     /// The number of unsynced bytes that lying fsyncs have acknowledged as durable.
     pub fn falsely_acked_bytes(&self) -> u64 {
-        let acked = self.acked_mark().saturating_sub(self.first_seq) as usize;
-        self.log.iter().take(acked).map(Undo::dirty_bytes).sum()
+        let acked = self.falsely_acked_position().saturating_sub(self.log_first_seq) as usize;
+        self.undo_log.iter().take(acked).map(UndoRecord::dirty_bytes).sum()
     }
 
     /// Fails an fsync up to `mark`. Its changes count as clean from now on, but the device keeps
     /// its previous contents.
-    pub fn sync_failed(&mut self, mark: u64, cause: Cause) -> RevealedDamage {
-        let count = mark.saturating_sub(self.first_seq).min(self.log.len() as u64) as usize;
+    pub fn sync_failed(&mut self, mark: u64, cause: DamageCause) -> RevealedDamage {
+        let count =
+            mark.saturating_sub(self.log_first_seq).min(self.undo_log.len() as u64) as usize;
         self.undo_unsynced_repairs();
-        let failed: Vec<Undo> = self.log.drain(..count).collect();
+        let failed: Vec<UndoRecord> = self.undo_log.drain(..count).collect();
         for undo in &failed {
-            self.first_seq += 1;
-            self.uncount(undo);
+            self.log_first_seq += 1;
+            self.subtract_from_counters(undo);
         }
         // The oldest contents must win, so the oldest change is applied last.
         for undo in failed.iter().rev() {
-            if let Some((at, len, old)) = undo.replaced() {
+            if let Some((at, len, old)) = undo.overwritten_range() {
                 self.add_latent_damage(
                     at,
                     len.min(self.len.saturating_sub(at)),
@@ -110,9 +115,10 @@ impl Inode {
             }
         }
         // Changes made after the mark can still be fsynced, so their ranges are not damaged.
-        let later_changes: Vec<_> = self.log.iter().filter_map(Undo::replaced).collect();
+        let later_changes: Vec<_> =
+            self.undo_log.iter().filter_map(UndoRecord::overwritten_range).collect();
         for (at, len, _) in later_changes {
-            self.latent_damage.repair(at, at + len);
+            self.latent_damage.clear_range(at, at + len);
         }
         self.reveal_damage(DamageVisibility::Now)
     }
@@ -121,7 +127,7 @@ impl Inode {
     /// Other latent damage stays hidden, as if it occurred only when it becomes visible.
     pub fn read_direct(&mut self, at: u64, len: u64) -> Chunks {
         let cached = self.read(at, len);
-        let unwritten = self.latent_damage.unwritten(at, at + cached.len());
+        let unwritten = self.latent_damage.unwritten_ranges(at, at + cached.len());
         if unwritten.is_empty() {
             return cached;
         }
@@ -129,7 +135,7 @@ impl Inode {
         let mut stored = cached.to_vec();
         for latent in unwritten {
             let DeviceContents::Bytes(old) = latent.contents else { continue };
-            stored[(latent.at - at) as usize..][..latent.len as usize].fill(0);
+            stored[(latent.offset - at) as usize..][..latent.len as usize].fill(0);
             for (offset, part) in old {
                 stored[(offset - at) as usize..][..part.len()].copy_from_slice(&part);
             }
@@ -141,34 +147,41 @@ impl Inode {
     }
 
     /// Drops the last `count` changes on their way to the device (lost writes).
-    pub fn lose_last(&mut self, count: usize, cause: Cause) {
-        let from = self.log.len() - count.min(self.log.len());
-        let lost: Vec<_> = self.log.range(from..).filter_map(Undo::replaced).collect();
+    pub fn lose_last_changes(&mut self, count: usize, cause: DamageCause) {
+        let from = self.undo_log.len() - count.min(self.undo_log.len());
+        let lost: Vec<_> =
+            self.undo_log.range(from..).filter_map(UndoRecord::overwritten_range).collect();
         for (at, len, old) in lost {
             self.add_latent_damage(at, len, DeviceContents::Bytes(old), cause);
         }
     }
 
     /// The offset and length of the last change, if it is an unsynced write.
-    pub fn last_write(&self) -> Option<(u64, u64)> {
-        self.log.back().and_then(Undo::replaced).map(|(at, len, _)| (at, len))
+    pub fn last_unsynced_write(&self) -> Option<(u64, u64)> {
+        self.undo_log.back().and_then(UndoRecord::overwritten_range).map(|(at, len, _)| (at, len))
     }
 
     /// Records latent damage for a range.
-    pub fn add_latent_damage(&mut self, at: u64, len: u64, contents: DeviceContents, cause: Cause) {
-        self.latent_damage.put(LatentRange { at, len, contents, cause });
+    pub fn add_latent_damage(
+        &mut self,
+        offset: u64,
+        len: u64,
+        contents: DeviceContents,
+        cause: DamageCause,
+    ) {
+        self.latent_damage.insert(LatentRange { offset, len, contents, cause });
     }
 
     /// The length of the prefix in which corruption is detectable by checksums. This is all durable
     /// data or, with `spare_end`, only data that was followed by several later fsyncs.
     pub fn corruptible_len(&self, spare_end: bool) -> u64 {
-        let sealed = if spare_end { self.synced_lens[0] } else { u64::MAX };
+        let sealed = if spare_end { self.recent_synced_lens[0] } else { u64::MAX };
         sealed.min(self.durable_len()).min(self.len)
     }
 
     /// The plan entry that made part of this range unreadable, if any.
-    pub fn unreadable(&self, from: u64, to: u64) -> Option<usize> {
-        self.unreadable.iter().find(|(a, b, _)| *a < to && from < *b).map(|bad| bad.2)
+    pub fn unreadable_cause(&self, from: u64, to: u64) -> Option<usize> {
+        self.unreadable_ranges.iter().find(|(a, b, _)| *a < to && from < *b).map(|bad| bad.2)
     }
 
     /// Applies the latent damage that becomes visible by `when`, as the cached pages are dropped.
@@ -177,56 +190,63 @@ impl Inode {
         if self.latent_damage.is_empty() {
             return out;
         }
-        for LatentRange { at, len, contents, cause } in self.latent_damage.take_visible(when) {
-            let end = (at + len).min(self.len);
-            if at >= end {
+        for LatentRange { offset, len, contents, cause } in self.latent_damage.take_visible(when) {
+            let end = (offset + len).min(self.len);
+            if offset >= end {
                 continue;
             }
             match contents {
-                DeviceContents::Unreadable => self.unreadable.push((at, end, cause.line)),
+                DeviceContents::Unreadable => {
+                    self.unreadable_ranges.push((offset, end, cause.line))
+                }
                 DeviceContents::Bytes(bytes) => {
-                    self.data.remove_range(at, end);
-                    self.data.put_all(clip(&bytes, at, end));
+                    self.data.remove_range(offset, end);
+                    self.data.insert_all(clip_extents(&bytes, offset, end));
                 }
             }
-            out.damaged |= cause.counts == DamageKind::Damaged;
+            out.is_damaged |= cause.counts == DamageKind::Damaged;
             out.lost_silently |= cause.counts == DamageKind::Forgot;
             if cause.counts != DamageKind::Told {
-                out.plan_entries.push(cause.line);
-                self.corrupt_ranges.push(CorruptRange { from: at, to: end, repaired_at: None });
+                out.causing_plan_entries.push(cause.line);
+                self.corrupt_ranges.push(CorruptRange {
+                    start_offset: offset,
+                    end_offset: end,
+                    repair_log_position: None,
+                });
             }
         }
         out
     }
 
     /// Tears sectors of the unsynced changes that survived a power loss.
-    pub(super) fn tear(&mut self, tear: Option<&mut Tear<'_>>) {
+    pub(super) fn tear_unsynced_sectors(&mut self, tear: Option<&mut SectorTearing<'_>>) {
         let Some(tear) = tear else { return };
-        let changes: Vec<_> = self.log.iter().filter_map(Undo::replaced).collect();
+        let changes: Vec<_> =
+            self.undo_log.iter().filter_map(UndoRecord::overwritten_range).collect();
         let mut numbers: Vec<u64> = changes
             .iter()
-            .flat_map(|(at, len, _)| at / tear.sector..=(at + len - 1) / tear.sector)
+            .flat_map(|(at, len, _)| at / tear.sector_bytes..=(at + len - 1) / tear.sector_bytes)
             .collect();
         numbers.sort_unstable();
         numbers.dedup();
         for number in numbers {
-            let fate = (tear.fate)(number);
-            let from = number * tear.sector;
-            let to = (number + 1) * tear.sector;
+            let fate = (tear.outcome_of)(number);
+            let from = number * tear.sector_bytes;
+            let to = (number + 1) * tear.sector_bytes;
             let to = to.min(self.len);
             for (at, len, old) in changes.iter().rev() {
                 let a = from.max(*at);
                 let b = to.min(at + len);
                 match fate {
-                    Sector::There => {}
+                    SectorOutcome::There => {}
                     _ if a >= b => {}
-                    Sector::Missing => {
+                    SectorOutcome::Missing => {
                         self.data.remove_range(a, b);
-                        self.data.put_all(clip(old, a, b));
+                        self.data.insert_all(clip_extents(old, a, b));
                     }
-                    Sector::Garbage(seed) => {
+                    SectorOutcome::Garbage(seed) => {
                         self.data.remove_range(a, b);
-                        self.data.put(a, garbage(seed, b - a));
+                        self.data.insert(a, garbage_bytes(seed, b - a));
                     }
                 }
             }
@@ -234,9 +254,9 @@ impl Inode {
     }
 
     /// Returns the contents of the range with some bits flipped.
-    pub fn flipped(&self, at: u64, len: u64, seed: u64) -> ExtentList {
+    pub fn read_with_flipped_bits(&self, at: u64, len: u64, seed: u64) -> ExtentList {
         let mut bytes = self.read(at, len).to_bytes().to_vec();
-        for (byte, noise) in bytes.iter_mut().zip(garbage(seed, len)) {
+        for (byte, noise) in bytes.iter_mut().zip(garbage_bytes(seed, len)) {
             // Corrupts about every fourth byte. The first byte is always flipped, below.
             *byte ^= if noise % 4 == 0 { noise | 1 } else { 0 };
         }
@@ -247,42 +267,43 @@ impl Inode {
     }
 
     /// Converts the first `len` bytes of a rope to extents that start at `at`.
-    pub fn rope_to_extents(at: u64, rope: &Chunks, len: u64) -> ExtentList {
+    pub fn chunks_to_extents(at: u64, rope: &Chunks, len: u64) -> ExtentList {
         let mut out = ExtentList::new();
         let mut offset = at;
         for part in rope.parts() {
             out.push((offset, part.clone()));
             offset += part.len() as u64;
         }
-        clip(&out, at, at + len)
+        clip_extents(&out, at, at + len)
     }
 }
 
-impl Undo {
+impl UndoRecord {
     /// Shortens the record of a write to its first `len` bytes.
-    pub(super) fn truncated(self, len: u64) -> Undo {
+    pub(super) fn truncated(self, len: u64) -> UndoRecord {
         match self {
-            Undo::Append { at, .. } => Undo::Append { at, len },
-            Undo::Overwrite(mut o) => {
-                (o.old, o.len) = (clip(&o.old, o.at, o.at + len), len);
-                Undo::Overwrite(o)
+            UndoRecord::Append { offset, .. } => UndoRecord::Append { offset, len },
+            UndoRecord::Overwrite(mut o) => {
+                (o.old_extents, o.len) =
+                    (clip_extents(&o.old_extents, o.offset, o.offset + len), len);
+                UndoRecord::Overwrite(o)
             }
-            Undo::Resize(resize) => Undo::Resize(resize),
+            UndoRecord::Resize(resize) => UndoRecord::Resize(resize),
         }
     }
 
     /// The offset, length and previous contents of a write, or `None` for a change of length.
-    fn replaced(&self) -> Option<(u64, u64, ExtentList)> {
+    fn overwritten_range(&self) -> Option<(u64, u64, ExtentList)> {
         match self {
-            Undo::Append { at, len } => Some((*at, *len, ExtentList::new())),
-            Undo::Overwrite(o) => Some((o.at, o.len, o.old.clone())),
-            Undo::Resize(_) => None,
+            UndoRecord::Append { offset, len } => Some((*offset, *len, ExtentList::new())),
+            UndoRecord::Overwrite(o) => Some((o.offset, o.len, o.old_extents.clone())),
+            UndoRecord::Resize(_) => None,
         }
     }
 }
 
 /// Generates `len` pseudo-random bytes from `seed` (splitmix64).
-fn garbage(seed: u64, len: u64) -> Bytes {
+fn garbage_bytes(seed: u64, len: u64) -> Bytes {
     let mut state = seed;
     let word = move || {
         state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);

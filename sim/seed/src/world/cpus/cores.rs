@@ -4,7 +4,7 @@
 //! A stopped process leaves its dedicated cores idle, and frees shared cores for other hosts.
 //! Limitation: a fault that steals CPU time from one host slows all hosts that share its cores.
 
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 use host::unit::nanos;
 
 use crate::Time;
@@ -14,15 +14,15 @@ use crate::world::scheduled_event::ScheduledEvent;
 use crate::world::scheduler::Scheduler;
 
 /// The number of low bits of a key that hold the thread id. The higher bits hold the host.
-const THREAD_BITS: u32 = 16;
+const THREAD_ID_BITS: u32 = 16;
 
-fn key(host: usize, thread: u32) -> u32 {
-    (host as u32) << THREAD_BITS | thread
+fn run_queue_key(host: usize, thread: u32) -> u32 {
+    (host as u32) << THREAD_ID_BITS | thread
 }
 
 /// The cores of one machine.
-struct Machine {
-    queue: RoundRobin<u32>,
+struct MachineCores {
+    run_queue: RoundRobin<u32>,
     /// The time of the machine's next scheduled event.
     next_event_at: Option<Time>,
 }
@@ -30,27 +30,30 @@ struct Machine {
 /// The cores of all hosts.
 #[derive(Default)]
 pub(super) struct Cores {
-    machines: Vec<Machine>,
-    shared: bool,
+    machines: Vec<MachineCores>,
+    shared_by_hosts: bool,
 }
 
 impl Cores {
     pub fn new(hardware: &Hardware, hosts: usize) -> Cores {
-        let shared = hardware.processors == Devices::Shared;
-        let machine = |_| Machine {
-            queue: RoundRobin::new(hardware.cores as u32, nanos(hardware.quantum)),
+        let shared_by_hosts = hardware.processors == Devices::Shared;
+        let machine = |_| MachineCores {
+            run_queue: RoundRobin::new(hardware.cores as u32, nanos(hardware.quantum)),
             next_event_at: None,
         };
-        Cores { machines: (0..if shared { 1 } else { hosts }).map(machine).collect(), shared }
+        Cores {
+            machines: (0..if shared_by_hosts { 1 } else { hosts }).map(machine).collect(),
+            shared_by_hosts,
+        }
     }
 
     fn machine_of(&self, host: usize) -> usize {
-        if self.shared { 0 } else { host }
+        if self.shared_by_hosts { 0 } else { host }
     }
 
-    fn queue(&mut self, host: usize) -> &mut RoundRobin<u32> {
+    fn run_queue(&mut self, host: usize) -> &mut RoundRobin<u32> {
         let machine = self.machine_of(host);
-        &mut self.machines[machine].queue
+        &mut self.machines[machine].run_queue
     }
 
     /// Completes the work that the host's cores have finished by now, and schedules their next event.
@@ -59,15 +62,15 @@ impl Cores {
         let index = self.machine_of(host);
         let machine = &mut self.machines[index];
         let mut done = Vec::new();
-        machine.queue.advance(now, &mut done);
+        machine.run_queue.advance(now, &mut done);
         for ticket in done {
-            scheduler.complete(ticket, Ok(Done::Unit));
+            scheduler.complete_request(ticket, Ok(OpOutput::Unit));
         }
-        if let Some(at) = machine.queue.next()
+        if let Some(at) = machine.run_queue.next_event_time()
             && machine.next_event_at.is_none_or(|armed| at < armed || armed <= now)
         {
             machine.next_event_at = Some(at);
-            scheduler.schedule(at, ScheduledEvent::Cores(index));
+            scheduler.schedule(at, ScheduledEvent::CoresDue(index));
         }
     }
 
@@ -79,7 +82,7 @@ impl Cores {
     }
 
     /// Queues `demand_ns` of work for a thread. The request completes when the work is done.
-    pub fn submit(
+    pub fn submit_work(
         &mut self,
         scheduler: &mut Scheduler,
         host: usize,
@@ -87,30 +90,41 @@ impl Cores {
         ticket: Ticket,
         demand_ns: u64,
     ) {
-        self.queue(host).submit(scheduler.now(), key(host, thread), ticket, demand_ns);
+        self.run_queue(host).submit(
+            scheduler.now(),
+            run_queue_key(host, thread),
+            ticket,
+            demand_ns,
+        );
         self.advance(scheduler, host);
     }
 
-    pub fn cancel(&mut self, scheduler: &mut Scheduler, host: usize, thread: u32, ticket: Ticket) {
-        self.queue(host).drop_job(scheduler.now(), key(host, thread), ticket);
+    pub fn cancel_work(
+        &mut self,
+        scheduler: &mut Scheduler,
+        host: usize,
+        thread: u32,
+        ticket: Ticket,
+    ) {
+        self.run_queue(host).drop_job(scheduler.now(), run_queue_key(host, thread), ticket);
         self.advance(scheduler, host);
     }
 
     /// Drops all work of a thread.
-    pub fn cancel_thread(&mut self, now: Time, host: usize, thread: u32) {
-        let key = key(host, thread);
-        if self.shared {
+    pub fn cancel_thread_work(&mut self, now: Time, host: usize, thread: u32) {
+        let key = run_queue_key(host, thread);
+        if self.shared_by_hosts {
             // A frozen thread stays frozen.
-            self.queue(host).clear(now, key);
+            self.run_queue(host).clear(now, key);
         } else {
-            self.queue(host).drop_keys(now, |other| other == key);
+            self.run_queue(host).drop_keys(now, |other| other == key);
         }
     }
 
     /// Drops all work of a host.
-    pub fn cancel_host(&mut self, scheduler: &mut Scheduler, host: usize) {
-        self.queue(host).drop_keys(scheduler.now(), |key| key >> THREAD_BITS == host as u32);
-        if self.shared {
+    pub fn cancel_host_work(&mut self, scheduler: &mut Scheduler, host: usize) {
+        self.run_queue(host).drop_keys(scheduler.now(), |key| key >> THREAD_ID_BITS == host as u32);
+        if self.shared_by_hosts {
             self.advance(scheduler, host);
         }
     }
@@ -118,11 +132,11 @@ impl Cores {
     /// Suspends the work of a host that has `threads` threads, without losing its progress.
     pub fn freeze(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
         let now = scheduler.now();
-        if !self.shared {
-            return self.queue(host).freeze(now);
+        if !self.shared_by_hosts {
+            return self.run_queue(host).freeze(now);
         }
         for thread in 0..threads {
-            self.queue(host).freeze_key(now, key(host, thread));
+            self.run_queue(host).freeze_key(now, run_queue_key(host, thread));
         }
         self.advance(scheduler, host);
     }
@@ -130,22 +144,22 @@ impl Cores {
     /// Undoes one [`Cores::freeze`].
     pub fn thaw(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
         let now = scheduler.now();
-        if !self.shared {
-            return self.queue(host).thaw(now);
+        if !self.shared_by_hosts {
+            return self.run_queue(host).thaw(now);
         }
         for thread in 0..threads {
-            self.queue(host).thaw_key(now, key(host, thread));
+            self.run_queue(host).thaw_key(now, run_queue_key(host, thread));
         }
         self.advance(scheduler, host);
     }
 
-    pub fn set_speed(&mut self, scheduler: &mut Scheduler, host: usize, ppm: u32) {
-        self.queue(host).set_speed(scheduler.now(), ppm);
+    pub fn set_speed_ppm(&mut self, scheduler: &mut Scheduler, host: usize, ppm: u32) {
+        self.run_queue(host).set_speed(scheduler.now(), ppm);
         self.rearm(scheduler, host);
     }
 
     #[cfg(test)]
-    pub fn speed(&self, host: usize) -> u32 {
-        self.machines[self.machine_of(host)].queue.speed()
+    pub fn speed_ppm(&self, host: usize) -> u32 {
+        self.machines[self.machine_of(host)].run_queue.speed()
     }
 }

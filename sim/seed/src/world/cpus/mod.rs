@@ -15,7 +15,7 @@ mod cores;
 mod thread;
 
 use host::Work;
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 use host::unit::Ratio;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -23,47 +23,47 @@ use super::env::Env;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
-use crate::draw::mix;
-use crate::model::overlaps::Overlaps;
+use crate::draw::hash_pair;
+use crate::model::overlaps::ActiveFaultValues;
 use crate::unsupported;
 use cores::Cores;
 use thread::Thread;
 
 /// The parameters of a CPU steal fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Steal {
+pub(crate) struct CpuSteal {
     /// The fraction of quanta that are stolen.
     pub fraction: Ratio,
     pub quantum_ns: Time,
     /// The key of the fault's random streams.
-    pub key: u64,
+    pub rng_key: u64,
 }
 
 #[derive(Default)]
 struct HostThreads {
     /// The threads of the current boot, indexed by id.
     threads: Vec<Thread>,
-    steals: Overlaps<Steal>,
+    steals: ActiveFaultValues<CpuSteal>,
     /// The hashes of the names of stalled threads.
-    stalls: Overlaps<u64>,
+    stalled_name_hashes: ActiveFaultValues<u64>,
 }
 
 /// The threads and cores of all hosts.
 #[derive(Default)]
 pub(crate) struct Cpus {
-    hosts: Vec<HostThreads>,
+    threads_by_host: Vec<HostThreads>,
     cores: Cores,
 }
 
 impl Cpus {
     pub(super) fn new(env: &Env) -> Cpus {
-        let hosts = (0..env.hosts.len()).map(|_| HostThreads::default()).collect();
-        Cpus { hosts, cores: Cores::new(&env.profile.hardware, env.hosts.len()) }
+        let threads_by_host = (0..env.hosts.len()).map(|_| HostThreads::default()).collect();
+        Cpus { threads_by_host, cores: Cores::new(&env.profile.hardware, env.hosts.len()) }
     }
 
     /// Returns the id of the host's thread with this name, creating the thread if needed.
-    pub fn thread(&mut self, host: usize, name: &'static str) -> u32 {
-        let threads = &mut self.hosts[host].threads;
+    pub fn get_or_create_thread(&mut self, host: usize, name: &'static str) -> u32 {
+        let threads = &mut self.threads_by_host[host].threads;
         if let Some(id) = threads.iter().position(|thread| thread.name() == name) {
             return id as u32;
         }
@@ -72,25 +72,25 @@ impl Cpus {
     }
 
     pub fn thread_name(&self, host: usize, thread: u32) -> &'static str {
-        self.hosts[host].threads[thread as usize].name()
+        self.threads_by_host[host].threads[thread as usize].name()
     }
 
     /// Whether the task may be polled now. If not, the task is queued and woken again when it may
     /// be able to run.
     #[inline]
-    pub fn may_poll(&mut self, env: &mut Env, task: u64) -> bool {
+    pub fn admit_or_enqueue_task(&mut self, env: &mut Env, task: u64) -> bool {
         let host = env.scheduler.task(task).host();
         let id = env.scheduler.task(task).thread();
-        let HostThreads { threads, steals, stalls } = &mut self.hosts[host];
+        let HostThreads { threads, steals, stalled_name_hashes } = &mut self.threads_by_host[host];
         let thread = &mut threads[id as usize];
-        if env.hosts[host].is_stopped() || thread.is_held_by_other(task) {
+        if env.hosts[host].is_paused_or_in_gc() || thread.is_held_by_other(task) {
             if thread.enqueue(&mut env.scheduler, task) {
                 env.faults.count_effect(env.hosts[host].paused_by());
             }
             return false;
         }
-        if !stalls.is_empty()
-            && let Some(plan_entry) = stalls.latest_with(thread.name_hash())
+        if !stalled_name_hashes.is_empty()
+            && let Some(plan_entry) = stalled_name_hashes.latest_with(thread.name_hash())
         {
             if thread.enqueue(&mut env.scheduler, task) {
                 env.faults.add_effects(plan_entry, 1);
@@ -98,7 +98,7 @@ impl Cpus {
             return false;
         }
         let runnable = |env: &Env| {
-            let boot = env.hosts[host].boot();
+            let boot = env.hosts[host].boot_number();
             ScheduledEvent::ThreadRunnable { host, boot, thread: id }
         };
         if !steals.is_empty()
@@ -111,7 +111,7 @@ impl Cpus {
             return false;
         }
         if !env.profile.hardware.thread_wake.is_zero()
-            && let Some(at) = thread.wake_up(env, host, task)
+            && let Some(at) = thread.begin_wake_up(env, host, task)
         {
             thread.enqueue(&mut env.scheduler, task);
             env.scheduler.schedule(at, runnable(env));
@@ -121,29 +121,29 @@ impl Cpus {
     }
 
     /// Holds a thread, and a core, for the CPU time of `work`.
-    pub fn submit_hold(&mut self, env: &mut Env, host: usize, thread: u32, work: Work) -> Ticket {
-        assert!(env.scheduler.current().is_some(), "{}", unsupported::HOLD);
+    pub fn submit_work(&mut self, env: &mut Env, host: usize, thread: u32, work: Work) -> Ticket {
+        assert!(env.scheduler.current_task().is_some(), "{}", unsupported::THREAD_RUN_UNSUPPORTED);
         let demand_ns = env.profile.price(work);
         if demand_ns == 0 {
-            return env.scheduler.completed(host, Ok(Done::Unit));
+            return env.scheduler.completed_request(host, Ok(OpOutput::Unit));
         }
-        env.stats.count_work(work.kind);
-        self.hold(env, host, thread);
-        let ticket = env.scheduler.request(host, WaitReason::Hold(thread));
-        self.cores.submit(&mut env.scheduler, host, thread, ticket, demand_ns);
+        env.stats.record_cpu_work_kind(work.kind);
+        self.hold_thread(env, host, thread);
+        let ticket = env.scheduler.open_request(host, WaitReason::CpuWork(thread));
+        self.cores.submit_work(&mut env.scheduler, host, thread, ticket, demand_ns);
         ticket
     }
 
     /// Holds a thread, and no core, until the request is freed.
-    pub fn submit_block(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
-        self.hold(env, host, thread);
-        env.scheduler.request(host, WaitReason::Block(thread))
+    pub fn submit_thread_block(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
+        self.hold_thread(env, host, thread);
+        env.scheduler.open_request(host, WaitReason::BlockedThread(thread))
     }
 
-    fn hold(&mut self, env: &Env, host: usize, id: u32) {
-        let current = env.scheduler.current().expect(unsupported::HOLD);
+    fn hold_thread(&mut self, env: &Env, host: usize, id: u32) {
+        let current = env.scheduler.current_task().expect(unsupported::THREAD_RUN_UNSUPPORTED);
         let task = env.scheduler.task(current);
-        let thread = &mut self.hosts[host].threads[id as usize];
+        let thread = &mut self.threads_by_host[host].threads[id as usize];
         assert_eq!(
             task.thread(),
             id,
@@ -156,16 +156,23 @@ impl Cpus {
 
     /// Drops the CPU work of a hold that its task has abandoned.
     pub(super) fn cancel_work(&mut self, env: &mut Env, host: usize, thread: u32, ticket: Ticket) {
-        self.cores.cancel(&mut env.scheduler, host, thread, ticket);
+        self.cores.cancel_work(&mut env.scheduler, host, thread, ticket);
     }
 
     /// Releases up to `count` of a task's holds. Releasing the last one drops the thread's work and
     /// lets other tasks run.
-    pub(super) fn release(&mut self, env: &mut Env, host: usize, id: u32, task: u64, count: u32) {
-        let thread = &mut self.hosts[host].threads[id as usize];
+    pub(super) fn release_thread(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        id: u32,
+        task: u64,
+        count: u32,
+    ) {
+        let thread = &mut self.threads_by_host[host].threads[id as usize];
         if thread.release(task, count) {
-            self.cores.cancel_thread(env.now(), host, id);
-            thread.wake_queue(&mut env.scheduler);
+            self.cores.cancel_thread_work(env.now(), host, id);
+            thread.wake_waiting_tasks(&mut env.scheduler);
         }
     }
 
@@ -174,83 +181,97 @@ impl Cpus {
     }
 
     pub(super) fn on_thread_runnable(&mut self, env: &mut Env, host: usize, boot: u32, id: u32) {
-        if env.hosts[host].boot() == boot
-            && !env.hosts[host].is_stopped()
-            && let Some(thread) = self.hosts[host].threads.get_mut(id as usize)
+        if env.hosts[host].boot_number() == boot
+            && !env.hosts[host].is_paused_or_in_gc()
+            && let Some(thread) = self.threads_by_host[host].threads.get_mut(id as usize)
         {
-            thread.wake_queue(&mut env.scheduler);
+            thread.wake_waiting_tasks(&mut env.scheduler);
         }
     }
 
     /// Suspends the host's CPU work without losing its progress. Calls nest.
     pub(super) fn freeze(&mut self, env: &mut Env, host: usize) {
-        self.cores.freeze(&mut env.scheduler, host, self.hosts[host].threads.len() as u32);
+        self.cores.freeze(
+            &mut env.scheduler,
+            host,
+            self.threads_by_host[host].threads.len() as u32,
+        );
     }
 
     /// Undoes one [`Cpus::freeze`].
     pub(super) fn thaw(&mut self, env: &mut Env, host: usize) {
-        self.cores.thaw(&mut env.scheduler, host, self.hosts[host].threads.len() as u32);
+        self.cores.thaw(&mut env.scheduler, host, self.threads_by_host[host].threads.len() as u32);
     }
 
     /// Wakes the tasks that could not run, unless the process is still stopped.
     pub(super) fn continue_process(&mut self, env: &mut Env, host: usize) {
-        env.hosts.mark_changed();
-        if env.hosts[host].is_stopped() {
+        env.hosts.request_madsim_sync();
+        if env.hosts[host].is_paused_or_in_gc() {
             return;
         }
-        for thread in &mut self.hosts[host].threads {
-            thread.wake_runnable(&mut env.scheduler);
+        for thread in &mut self.threads_by_host[host].threads {
+            thread.wake_runnable_tasks(&mut env.scheduler);
         }
         self.cores.rearm(&mut env.scheduler, host);
     }
 
     pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
-        self.hosts[host].threads.clear();
-        self.cores.cancel_host(&mut env.scheduler, host);
+        self.threads_by_host[host].threads.clear();
+        self.cores.cancel_host_work(&mut env.scheduler, host);
     }
 
-    pub fn begin_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize, steal: Steal) {
-        self.hosts[host].steals.put(plan_entry, steal);
+    pub fn begin_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize, steal: CpuSteal) {
+        self.threads_by_host[host].steals.put(plan_entry, steal);
         self.apply_steals(env, host);
     }
 
     pub fn end_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
-        self.hosts[host].steals.take(plan_entry);
+        self.threads_by_host[host].steals.take(plan_entry);
         self.apply_steals(env, host);
-        if self.hosts[host].steals.is_empty() && !env.hosts[host].is_stopped() {
-            for thread in &mut self.hosts[host].threads {
-                thread.wake_queue(&mut env.scheduler);
+        if self.threads_by_host[host].steals.is_empty() && !env.hosts[host].is_paused_or_in_gc() {
+            for thread in &mut self.threads_by_host[host].threads {
+                thread.wake_waiting_tasks(&mut env.scheduler);
             }
         }
     }
 
     fn apply_steals(&mut self, env: &mut Env, host: usize) {
-        let stolen = self.hosts[host].steals.all().map(|steal| steal.fraction.0).max().unwrap_or(0);
-        self.cores.set_speed(&mut env.scheduler, host, 1_000_000_u32.saturating_sub(stolen));
+        let stolen = self.threads_by_host[host]
+            .steals
+            .all()
+            .map(|steal| steal.fraction.0)
+            .max()
+            .unwrap_or(0);
+        self.cores.set_speed_ppm(&mut env.scheduler, host, 1_000_000_u32.saturating_sub(stolen));
     }
 
     /// Stops polling the tasks of the thread called `name`, in this boot and later ones.
     pub fn stall_thread(&mut self, host: usize, plan_entry: usize, name: &str) {
-        self.hosts[host].stalls.put(plan_entry, xxh3_64(name.as_bytes()));
+        self.threads_by_host[host].stalled_name_hashes.put(plan_entry, xxh3_64(name.as_bytes()));
     }
 
     pub fn unstall_thread(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
-        self.hosts[host].stalls.take(plan_entry);
+        self.threads_by_host[host].stalled_name_hashes.take(plan_entry);
         self.continue_process(env, host);
     }
 
     /// The speed of the host's cores, in parts per million.
     #[cfg(test)]
-    pub fn speed(&self, host: usize) -> u32 {
-        self.cores.speed(host)
+    pub fn speed_ppm(&self, host: usize) -> u32 {
+        self.cores.speed_ppm(host)
     }
 }
 
 /// Returns the end of the current quantum, if the quantum is stolen from the thread.
-fn stolen_until(env: &Env, steals: &Overlaps<Steal>, host: usize, thread: &Thread) -> Option<Time> {
+fn stolen_until(
+    env: &Env,
+    steals: &ActiveFaultValues<CpuSteal>,
+    host: usize,
+    thread: &Thread,
+) -> Option<Time> {
     let steal = steals.all().max()?;
     let quantum = env.now() / steal.quantum_ns;
-    let owner = mix(steal.key, env.hosts.identity(host));
-    let mut rng = env.draws.stream("steal", owner, mix(thread.name_hash(), quantum));
+    let owner = hash_pair(steal.rng_key, env.hosts.rng_key(host));
+    let mut rng = env.draws.stream("steal", owner, hash_pair(thread.name_hash(), quantum));
     rng.chance(steal.fraction.0).then(|| (quantum + 1) * steal.quantum_ns)
 }

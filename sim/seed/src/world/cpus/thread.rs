@@ -11,8 +11,8 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
-use crate::draw::{Jitter, mix};
-use crate::ready::Runner;
+use crate::draw::{JitterStream, hash_pair};
+use crate::ready::RunnerId;
 use crate::world::env::Env;
 use crate::world::scheduler::Scheduler;
 
@@ -23,10 +23,10 @@ pub(super) struct Thread {
     /// The task that holds the thread, and its number of holds.
     holder: Option<(u64, u32)>,
     /// Tasks that were woken and could not run.
-    queue: Vec<u64>,
+    waiting_tasks: Vec<u64>,
     /// When the thread last ran, or when its current wake-up completes.
     awake_at: Time,
-    jitter: Jitter,
+    wake_jitter: JitterStream,
 }
 
 impl Thread {
@@ -63,32 +63,32 @@ impl Thread {
 
     /// Queues the task on this thread. Returns false if it was already queued.
     pub fn enqueue(&mut self, scheduler: &mut Scheduler, task: u64) -> bool {
-        let is_new = !scheduler.task_mut(task).set_queued(true);
+        let is_new = !scheduler.task_mut(task).set_waits_for_thread(true);
         if is_new {
-            self.queue.push(task);
+            self.waiting_tasks.push(task);
         }
         is_new
     }
 
     /// Wakes all tasks that wait for this thread.
-    pub fn wake_queue(&mut self, scheduler: &mut Scheduler) {
-        for task in std::mem::take(&mut self.queue) {
-            scheduler.task_mut(task).set_queued(false);
-            Runner::for_task(task).wake();
+    pub fn wake_waiting_tasks(&mut self, scheduler: &mut Scheduler) {
+        for task in std::mem::take(&mut self.waiting_tasks) {
+            scheduler.task_mut(task).set_waits_for_thread(false);
+            RunnerId::for_task(task).wake();
         }
     }
 
     /// Wakes the waiting tasks that may run: only the holder, if there is one.
-    pub fn wake_runnable(&mut self, scheduler: &mut Scheduler) {
-        let Some((holder, _)) = self.holder else { return self.wake_queue(scheduler) };
-        self.queue.retain(|task| *task != holder);
-        if scheduler.task_mut(holder).set_queued(false) {
-            Runner::for_task(holder).wake();
+    pub fn wake_runnable_tasks(&mut self, scheduler: &mut Scheduler) {
+        let Some((holder, _)) = self.holder else { return self.wake_waiting_tasks(scheduler) };
+        self.waiting_tasks.retain(|task| *task != holder);
+        if scheduler.task_mut(holder).set_waits_for_thread(false) {
+            RunnerId::for_task(holder).wake();
         }
     }
 
     /// Returns when the thread's wake-up completes, or `None` if it can poll the task immediately.
-    pub fn wake_up(&mut self, env: &mut Env, host: usize, task: u64) -> Option<Time> {
+    pub fn begin_wake_up(&mut self, env: &mut Env, host: usize, task: u64) -> Option<Time> {
         let now = env.now();
         let latency = &env.profile.hardware.thread_wake;
         let awake = self.awake_at..=self.awake_at.saturating_add(latency.at_ppm(500_000));
@@ -98,9 +98,9 @@ impl Thread {
             return None;
         }
         if now > self.awake_at {
-            let key = mix(env.hosts.identity(host), self.name_hash());
-            let sample = self.jitter.draw(&env.draws, "wake", key, now);
-            self.awake_at = now.saturating_add(latency.at(sample));
+            let key = hash_pair(env.hosts.rng_key(host), self.name_hash());
+            let sample = self.wake_jitter.sample(&env.draws, "wake", key, now);
+            self.awake_at = now.saturating_add(latency.sample_ns(sample));
         }
         task.set_woken_by_kernel();
         Some(self.awake_at)

@@ -14,32 +14,32 @@ use std::collections::BTreeMap;
 
 use super::scheduled_event::EngineEvent;
 use crate::Time;
-use crate::draw::Draws;
-use crate::model::overlaps::Overlaps;
+use crate::draw::RandomStreams;
+use crate::model::overlaps::ActiveFaultValues;
 use crate::model::tolerance::{Budget, Tolerance};
-pub(crate) use repeating::Firing;
-pub use repeating::Recurrence;
+pub(crate) use repeating::FaultFiring;
+pub use repeating::FaultRecurrence;
 use repeating::RepeatingFaults;
 pub use retry_hints::{RetryHint, RetryHints};
 pub(crate) use triggers::DiskEvent;
 use triggers::DiskTriggers;
-pub use triggers::{EACH, Trigger};
+pub use triggers::{EACH_OCCURRENCE, Trigger};
 
 /// The state of the planned faults.
 #[derive(Default)]
 pub(crate) struct Faults {
     /// The number of effects of each plan entry, plus one spare slot.
-    effects: Vec<u64>,
+    effect_counts: Vec<u64>,
     /// For each fault that was active when the run branched, the random streams from before the
     /// branch.
-    pre_branch_streams: BTreeMap<usize, Draws>,
+    pre_branch_streams: BTreeMap<usize, RandomStreams>,
     repeating: RepeatingFaults,
     disk_triggers: DiskTriggers,
     tolerance: Tolerance,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
-    skipped: Vec<(usize, usize, Budget)>,
+    skipped_hosts: Vec<(usize, usize, Budget)>,
     /// The active retry hints, indexed by host.
-    retry_hints: Vec<Overlaps<RetryHint>>,
+    retry_hints: Vec<ActiveFaultValues<RetryHint>>,
     injected_bugs: Vec<String>,
 }
 
@@ -50,20 +50,20 @@ impl Faults {
         tolerance: Tolerance,
         injected_bugs: Vec<String>,
     ) -> Faults {
-        let effects = vec![0; plan_entries + 1];
-        let retry_hints = vec![Overlaps::default(); hosts];
-        Faults { effects, retry_hints, tolerance, injected_bugs, ..Faults::default() }
+        let effect_counts = vec![0; plan_entries + 1];
+        let retry_hints = vec![ActiveFaultValues::default(); hosts];
+        Faults { effect_counts, retry_hints, tolerance, injected_bugs, ..Faults::default() }
     }
 
     /// Resizes the effect counters, so that tests can use entries that are not in the plan.
     #[cfg(test)]
     pub fn set_plan_len(&mut self, plan_entries: usize) {
-        self.effects = vec![0; plan_entries + 1];
+        self.effect_counts = vec![0; plan_entries + 1];
     }
 
     #[inline]
     pub fn add_effects(&mut self, plan_entry: usize, count: u64) {
-        self.effects[plan_entry] += count;
+        self.effect_counts[plan_entry] += count;
     }
 
     /// Counts one effect for the plan entry, if one is given.
@@ -74,12 +74,12 @@ impl Faults {
         }
     }
 
-    pub fn effects(&self, plan_entry: usize) -> u64 {
-        self.effects[plan_entry]
+    pub fn effect_count(&self, plan_entry: usize) -> u64 {
+        self.effect_counts[plan_entry]
     }
 
     pub fn any_effect(&self) -> bool {
-        self.effects.iter().any(|count| *count > 0)
+        self.effect_counts.iter().any(|count| *count > 0)
     }
 
     pub fn is_bug_injected(&self, name: &str) -> bool {
@@ -87,31 +87,31 @@ impl Faults {
     }
 
     /// Records that the run branches from `streams` while the `active` plan entries are in effect.
-    pub fn branch(&mut self, active: impl Iterator<Item = usize>, streams: Draws) {
+    pub fn record_branch(&mut self, active: impl Iterator<Item = usize>, streams: RandomStreams) {
         self.pre_branch_streams = active.map(|plan_entry| (plan_entry, streams)).collect();
     }
 
     /// The random streams that were in use when the fault began, if the run has branched since.
-    pub fn pre_branch_streams(&self, plan_entry: usize) -> Option<Draws> {
+    pub fn pre_branch_streams(&self, plan_entry: usize) -> Option<RandomStreams> {
         self.pre_branch_streams.get(&plan_entry).copied()
     }
 
     /// Charges the host to a `[tolerates]` budget. If the budget is exhausted, records that the
     /// fault skipped the host and returns false.
-    pub fn admit(&mut self, plan_entry: usize, host: usize, budget: Budget) -> bool {
+    pub fn try_charge_tolerance(&mut self, plan_entry: usize, host: usize, budget: Budget) -> bool {
         let admitted = match budget {
-            Budget::Damages => self.tolerance.admits_damage(host),
-            Budget::Forgets => self.tolerance.admits_forgetting(host),
+            Budget::Damages => self.tolerance.try_admit_damage(host),
+            Budget::Forgets => self.tolerance.try_admit_silent_loss(host),
         };
         if !admitted {
-            self.skipped.push((plan_entry, host, budget));
+            self.skipped_hosts.push((plan_entry, host, budget));
         }
         admitted
     }
 
     /// The hosts that the fault skipped, each with the budget that was exhausted.
-    pub fn skipped_by(&self, plan_entry: usize) -> impl Iterator<Item = (usize, Budget)> {
-        let own = self.skipped.iter().filter(move |(owner, ..)| *owner == plan_entry);
+    pub fn hosts_skipped_by(&self, plan_entry: usize) -> impl Iterator<Item = (usize, Budget)> {
+        let own = self.skipped_hosts.iter().filter(move |(owner, ..)| *owner == plan_entry);
         own.map(|(_, host, budget)| (*host, *budget))
     }
 
@@ -135,39 +135,41 @@ impl Faults {
 
     /// Makes the fault fire at each occurrence of its trigger event. `key` is the key of its random
     /// streams.
-    pub fn add_repeating(&mut self, plan_entry: usize, key: u64, recurrence: Recurrence) {
+    pub fn add_repeating(&mut self, plan_entry: usize, key: u64, recurrence: FaultRecurrence) {
         self.repeating.add(plan_entry, key, recurrence);
     }
 
     /// The firings of repeating faults so far. Each has its own plan entry index, after the plan's
     /// entries.
-    pub fn firings(&self) -> &[Firing] {
+    pub fn firings(&self) -> &[FaultFiring] {
         self.repeating.firings()
     }
 
     /// Whether this repeating fault has fired, so that its firings replace its plan entry.
     pub fn has_firings(&self, plan_entry: usize) -> bool {
-        self.firings().iter().any(|firing| firing.parent_entry == plan_entry)
+        self.firings().iter().any(|firing| firing.parent_plan_entry == plan_entry)
     }
 
     /// Returns the event to schedule now that the trigger of `plan_entry` has occurred on `host`.
     /// The error describes a livelock.
     pub(super) fn on_trigger(
         &mut self,
-        streams: &Draws,
+        streams: &RandomStreams,
         plan_entry: usize,
         host: usize,
         from: Time,
         after: Time,
     ) -> Result<Option<(Time, EngineEvent)>, &'static str> {
         let trigger_host = Some(host);
-        if !self.repeating.repeats(plan_entry) {
-            return Ok(Some((from + after, EngineEvent::Fire { plan_entry, trigger_host })));
+        if !self.repeating.is_repeating(plan_entry) {
+            return Ok(Some((from + after, EngineEvent::FaultBegin { plan_entry, trigger_host })));
         }
-        let Some(after) = self.repeating.fire(streams, plan_entry, from)? else { return Ok(None) };
-        let plan_entry = self.effects.len() - 1;
-        self.effects.push(0);
-        Ok(Some((from + after, EngineEvent::Fire { plan_entry, trigger_host })))
+        let Some(after) = self.repeating.add_firing(streams, plan_entry, from)? else {
+            return Ok(None);
+        };
+        let plan_entry = self.effect_counts.len() - 1;
+        self.effect_counts.push(0);
+        Ok(Some((from + after, EngineEvent::FaultBegin { plan_entry, trigger_host })))
     }
 
     /// Adds a trigger that waits for a [`DiskEvent`].
@@ -203,6 +205,6 @@ impl Faults {
         from: Time,
     ) -> Vec<(usize, Time)> {
         self.disk_triggers.record_event(event, host, from);
-        self.disk_triggers.fire(event, host)
+        self.disk_triggers.fire_matching(event, host)
     }
 }

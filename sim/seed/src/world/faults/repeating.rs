@@ -12,14 +12,14 @@
 //! per fault.
 
 use crate::Time;
-use crate::draw::Draws;
+use crate::draw::RandomStreams;
 
 /// This many firings at one instant are treated as a livelock.
 const MAX_FIRINGS_PER_INSTANT: usize = 1_000;
 
 /// The settings of a fault that fires at each occurrence of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Recurrence {
+pub struct FaultRecurrence {
     /// The maximum number of firings.
     pub times: u64,
     /// The minimum and maximum delay after the event.
@@ -28,66 +28,70 @@ pub struct Recurrence {
 
 /// One firing of a repeating fault.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Firing {
+pub(crate) struct FaultFiring {
     /// The plan entry of the repeating fault.
-    pub parent_entry: usize,
+    pub parent_plan_entry: usize,
     /// Which occurrence of the event caused this firing (1 = first).
-    pub nth: u64,
+    pub occurrence: u64,
     /// The delay after the event.
-    pub after: Time,
-    at: Time,
+    pub delay_ns: Time,
+    triggered_at: Time,
 }
 
 /// The repeating faults, each with the key of its random streams, and their firings.
 #[derive(Debug, Default)]
 pub(super) struct RepeatingFaults {
-    faults: Vec<(usize, u64, Recurrence)>,
+    faults: Vec<(usize, u64, FaultRecurrence)>,
     /// All firings in order. Each has its own plan entry index, after the plan's entries.
-    firings: Vec<Firing>,
+    firings: Vec<FaultFiring>,
 }
 
 impl RepeatingFaults {
     /// Registers a repeating fault.
-    pub fn add(&mut self, plan_entry: usize, key: u64, recurrence: Recurrence) {
+    pub fn add(&mut self, plan_entry: usize, key: u64, recurrence: FaultRecurrence) {
         self.faults.push((plan_entry, key, recurrence));
     }
 
-    pub fn firings(&self) -> &[Firing] {
+    pub fn firings(&self) -> &[FaultFiring] {
         &self.firings
     }
 
     /// Whether the fault fires at each occurrence of its event.
-    pub fn repeats(&self, plan_entry: usize) -> bool {
+    pub fn is_repeating(&self, plan_entry: usize) -> bool {
         self.faults.iter().any(|(parent_entry, ..)| *parent_entry == plan_entry)
     }
 
     /// Adds a firing for an occurrence at `at` and returns its delay. Returns `None` if the fault
     /// has reached its maximum number of firings. The error describes a livelock.
-    pub fn fire(
+    pub fn add_firing(
         &mut self,
-        streams: &Draws,
+        streams: &RandomStreams,
         plan_entry: usize,
         at: Time,
     ) -> Result<Option<Time>, &'static str> {
-        let Some(&(parent_entry, key, recurrence)) =
+        let Some(&(parent_plan_entry, key, recurrence)) =
             self.faults.iter().find(|(parent_entry, ..)| *parent_entry == plan_entry)
         else {
             return Ok(None);
         };
         let firings = &mut self.firings;
-        let nth =
-            1 + firings.iter().rev().find(|s| s.parent_entry == parent_entry).map_or(0, |s| s.nth);
-        if nth > recurrence.times {
+        let occurrence = 1 + firings
+            .iter()
+            .rev()
+            .find(|s| s.parent_plan_entry == parent_plan_entry)
+            .map_or(0, |s| s.occurrence);
+        if occurrence > recurrence.times {
             return Ok(None);
         }
         if firings.len() >= MAX_FIRINGS_PER_INSTANT
-            && firings[firings.len() - MAX_FIRINGS_PER_INSTANT].at == at
+            && firings[firings.len() - MAX_FIRINGS_PER_INSTANT].triggered_at == at
         {
             return Err("a fault triggers itself and fires in an endless loop");
         }
-        let after =
-            streams.stream("strike", key, nth).between(recurrence.after.0, recurrence.after.1);
-        firings.push(Firing { parent_entry, nth, after, at });
-        Ok(Some(after))
+        let delay_ns = streams
+            .stream("strike", key, occurrence)
+            .between(recurrence.after.0, recurrence.after.1);
+        firings.push(FaultFiring { parent_plan_entry, occurrence, delay_ns, triggered_at: at });
+        Ok(Some(delay_ns))
     }
 }

@@ -24,14 +24,14 @@ pub struct Trigger {
     pub word: String,
     /// The host on which the event must occur, or `None` for any host.
     pub on: Option<usize>,
-    /// The number of occurrences left until the fault fires. `EACH` is never decremented.
+    /// The number of occurrences left until the fault fires. `EACH_OCCURRENCE` is never decremented.
     pub left: u64,
     /// The delay between the event and the fault.
     pub after: Time,
 }
 
 /// The occurrence count that means "fire at every occurrence".
-pub const EACH: u64 = u64::MAX;
+pub const EACH_OCCURRENCE: u64 = u64::MAX;
 
 impl Trigger {
     /// Counts an event if it matches this trigger. Returns whether the fault fires now.
@@ -39,10 +39,10 @@ impl Trigger {
         if self.left == 0 || self.on.is_some_and(|on| on != host) || self.word != name {
             return false;
         }
-        if self.left != EACH {
+        if self.left != EACH_OCCURRENCE {
             self.left -= 1;
         }
-        self.left == 0 || self.left == EACH
+        self.left == 0 || self.left == EACH_OCCURRENCE
     }
 }
 
@@ -50,7 +50,7 @@ impl Trigger {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskEvent {
     /// An fsync of a file.
-    Synced,
+    FileSynced,
     /// An fsync of the directory.
     DirSynced,
     /// A rename of a file.
@@ -62,7 +62,7 @@ impl DiskEvent {
     pub const NAMES: &'static [&'static str] = &["synced", "dir_synced", "renamed"];
 
     /// The time between the event and the start of its triggers' delays.
-    pub fn delay_ns(self) -> Time {
+    pub fn trigger_offset_ns(self) -> Time {
         u64::from(self == DiskEvent::Renamed)
     }
 
@@ -79,25 +79,25 @@ pub(super) struct DiskTriggers {
     /// Triggers that were disabled before they fired.
     disabled: Vec<Trigger>,
     /// The recorded events, as (start time of trigger delays, host, event).
-    recorded: Option<Vec<(Time, usize, DiskEvent)>>,
+    recorded_events: Option<Vec<(Time, usize, DiskEvent)>>,
 }
 
 impl DiskTriggers {
     /// Starts recording disk events.
     pub fn start_recording(&mut self) {
-        self.recorded = Some(Vec::new());
+        self.recorded_events = Some(Vec::new());
     }
 
     /// Records a disk event, if recording is on.
     pub fn record_event(&mut self, event: DiskEvent, host: usize, from: Time) {
-        if let Some(recorded) = &mut self.recorded {
+        if let Some(recorded) = &mut self.recorded_events {
             recorded.push((from, host, event));
         }
     }
 
     /// The recorded events, as (start time of trigger delays, host, event name).
     pub fn recorded_events(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
-        self.recorded.iter().flatten().map(|(at, host, event)| (*at, *host, event.name()))
+        self.recorded_events.iter().flatten().map(|(at, host, event)| (*at, *host, event.name()))
     }
 
     /// Adds a trigger that waits for a disk event.
@@ -117,7 +117,7 @@ impl DiskTriggers {
 
     /// Returns the (plan entry, delay) of each trigger that fires on this event, and removes the
     /// triggers that have no occurrences left.
-    pub fn fire(&mut self, event: DiskEvent, host: usize) -> Vec<(usize, Time)> {
+    pub fn fire_matching(&mut self, event: DiskEvent, host: usize) -> Vec<(usize, Time)> {
         let mut fired = Vec::new();
         self.active.retain_mut(|trigger| {
             if trigger.on_event(host, event.name()) {
@@ -133,27 +133,27 @@ impl DiskTriggers {
 mod tests {
     use super::*;
 
-    fn trigger(plan_entry: usize, name: &str, on: Option<usize>, left: u64) -> Trigger {
+    fn make_trigger(plan_entry: usize, name: &str, on: Option<usize>, left: u64) -> Trigger {
         Trigger { line: plan_entry, word: name.into(), on, left, after: 7 }
     }
 
     #[test]
     fn names_match_their_events() {
-        let all = [DiskEvent::Synced, DiskEvent::DirSynced, DiskEvent::Renamed];
+        let all = [DiskEvent::FileSynced, DiskEvent::DirSynced, DiskEvent::Renamed];
         assert_eq!(all.map(DiskEvent::name), *DiskEvent::NAMES);
     }
 
     #[test]
     fn trigger_counts_matching_events_and_fires_once() {
         let mut triggers = DiskTriggers::default();
-        triggers.add(trigger(0, "synced", None, 2));
-        triggers.add(trigger(1, "synced", Some(1), 1));
-        triggers.add(trigger(2, "renamed", None, 1));
-        assert_eq!(triggers.fire(DiskEvent::DirSynced, 0), []);
-        assert_eq!(triggers.fire(DiskEvent::Synced, 0), []);
-        assert_eq!(triggers.fire(DiskEvent::Synced, 1), [(0, 7), (1, 7)]);
-        assert_eq!(triggers.fire(DiskEvent::Synced, 1), []);
-        assert_eq!(triggers.fire(DiskEvent::Renamed, 0), [(2, 7)]);
+        triggers.add(make_trigger(0, "synced", None, 2));
+        triggers.add(make_trigger(1, "synced", Some(1), 1));
+        triggers.add(make_trigger(2, "renamed", None, 1));
+        assert_eq!(triggers.fire_matching(DiskEvent::DirSynced, 0), []);
+        assert_eq!(triggers.fire_matching(DiskEvent::FileSynced, 0), []);
+        assert_eq!(triggers.fire_matching(DiskEvent::FileSynced, 1), [(0, 7), (1, 7)]);
+        assert_eq!(triggers.fire_matching(DiskEvent::FileSynced, 1), []);
+        assert_eq!(triggers.fire_matching(DiskEvent::Renamed, 0), [(2, 7)]);
         assert!(triggers.active.is_empty());
     }
 }

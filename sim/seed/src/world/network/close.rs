@@ -8,28 +8,28 @@
 
 use std::io::ErrorKind;
 
-use host::Style;
-use host::arm::Close;
+use host::DeliveryMode;
+use host::arm::CloseMode;
 
 use super::Network;
-use super::endpoint::report_step;
-use super::link::Parked;
-use crate::observe::Step;
+use super::endpoint::report_delivery_step;
+use super::link::ParkedPacket;
+use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 use crate::world::scheduled_event::NetworkEvent;
 
 impl Network {
-    pub fn close(&mut self, env: &mut Env, end: usize, how: Close) {
-        if self.endpoints[end].dead {
+    pub fn close_endpoint(&mut self, env: &mut Env, end: usize, how: CloseMode) {
+        if self.endpoints[end].process_ended {
             return;
         }
         match how {
-            Close::Half => self.close_write(env, end),
-            Close::Reader => self.close_read(env, end),
-            Close::Abort => {
-                let intact = self.endpoints[end].is_intact();
-                self.fail(env, end, ErrorKind::ConnectionAborted);
+            CloseMode::Half => self.close_write(env, end),
+            CloseMode::Reader => self.close_read(env, end),
+            CloseMode::Abort => {
+                let intact = self.endpoints[end].is_alive_without_error();
+                self.fail_endpoint(env, end, ErrorKind::ConnectionAborted);
                 if intact {
                     self.send_reset(env, end);
                 }
@@ -42,19 +42,20 @@ impl Network {
         if std::mem::replace(&mut e.write_closed, true) || e.error.is_some() {
             return;
         }
-        if e.style == Style::Datagram && e.send_queue.is_empty() {
-            let fin = NetworkEvent::Arrive { end: e.peer, packet: Packet::Fin };
-            return self.send_control(env, end, fin);
+        if e.delivery_mode == DeliveryMode::Datagram && e.send_queue.is_empty() {
+            let fin =
+                NetworkEvent::PacketArrival { endpoint: e.peer_endpoint, packet: Packet::Fin };
+            return self.send_control_packet(env, end, fin);
         }
         e.send_queue.push_back((None, Packet::Fin));
-        self.flush(env, end);
+        self.flush_send_queue(env, end);
         if self.endpoints[end].is_closed() {
             self.schedule_replay(env, end);
         }
     }
 
     fn close_read(&mut self, env: &mut Env, end: usize) {
-        env.observation.discard_unread(env.now(), end, usize::MAX);
+        env.observer.discard_unread(env.now(), end, usize::MAX);
         let e = &mut self.endpoints[end];
         e.read_closed = true;
         let bytes: u64 = e.inbox.drain(..).map(|body| body.len()).sum();
@@ -67,10 +68,10 @@ impl Network {
 
     /// Schedules the arrival of a control packet (FIN or reset), after everything that the endpoint
     /// sent earlier.
-    pub(super) fn send_control(&mut self, env: &mut Env, end: usize, arrival: NetworkEvent) {
+    pub(super) fn send_control_packet(&mut self, env: &mut Env, end: usize, arrival: NetworkEvent) {
         let e = &self.endpoints[end];
-        let at = env.now() + self.links[e.route()].latency(env, e.route());
-        env.scheduler.schedule(at.max(e.last_arrival), arrival);
+        let at = env.now() + self.links[e.route()].sample_latency(env, e.route());
+        env.scheduler.schedule(at.max(e.last_sent_arrives_at), arrival);
     }
 
     /// Sends a reset to the endpoint's peer.
@@ -80,33 +81,37 @@ impl Network {
         }
         let e = &self.endpoints[end];
         if self.links[e.route()].is_held() {
-            return self.links[e.route()].park(Parked::Reset(end));
+            return self.links[e.route()].park_packet(ParkedPacket::Reset(end));
         }
-        self.send_control(env, end, NetworkEvent::Reset { end: e.peer });
+        self.send_control_packet(env, end, NetworkEvent::Reset { endpoint: e.peer_endpoint });
     }
 
     pub(super) fn on_reset(&mut self, env: &mut Env, end: usize) {
-        env.note("reset", end as u64, 0);
-        if self.endpoints[end].is_intact() {
-            self.fail(env, end, ErrorKind::ConnectionReset);
+        env.add_to_digest("reset", end as u64, 0);
+        if self.endpoints[end].is_alive_without_error() {
+            self.fail_endpoint(env, end, ErrorKind::ConnectionReset);
         }
     }
 
     /// Drops the endpoint's queued data, and fails its pending and future requests with `kind`.
-    pub(super) fn fail(&mut self, env: &mut Env, end: usize, kind: ErrorKind) {
+    pub(super) fn fail_endpoint(&mut self, env: &mut Env, end: usize, kind: ErrorKind) {
         self.schedule_replay(env, end);
         let e = &mut self.endpoints[end];
         e.error = Some(kind);
-        e.readable = 0;
+        e.readable_messages = 0;
         let (senders, unsent): (Vec<_>, Vec<_>) = e.send_queue.drain(..).unzip();
         for packet in e.retransmit_queue.drain(..).chain(unsent) {
-            report_step(env, &packet, Step::Lost("the connection closed before delivery"));
-            self.buffered_bytes -= packet.bytes();
+            report_delivery_step(
+                env,
+                &packet,
+                DeliveryStep::Lost("the connection closed before delivery"),
+            );
+            self.buffered_bytes -= packet.payload_len();
         }
-        env.observation.discard_unread(env.now(), end, e.inbox.len());
+        env.observer.discard_unread(env.now(), end, e.inbox.len());
         self.buffered_bytes -= e.inbox.drain(..).map(|body| body.len()).sum::<u64>();
-        for ticket in e.receiver.take().into_iter().chain(senders.into_iter().flatten()) {
-            env.scheduler.complete(ticket, Err(kind.into()));
+        for ticket in e.pending_recv.take().into_iter().chain(senders.into_iter().flatten()) {
+            env.scheduler.complete_request(ticket, Err(kind.into()));
         }
     }
 
@@ -115,13 +120,13 @@ impl Network {
         self.listeners.retain(|key, _| key.0 != host);
         for end in 0..self.endpoints.len() {
             let e = &self.endpoints[end];
-            if e.host != host || e.dead {
+            if e.host != host || e.process_ended {
                 continue;
             }
-            let intact = e.is_intact();
-            self.fail(env, end, ErrorKind::ConnectionAborted);
-            self.endpoints[end].dead = true;
-            env.observation.discard_unread(env.now(), end, usize::MAX);
+            let intact = e.is_alive_without_error();
+            self.fail_endpoint(env, end, ErrorKind::ConnectionAborted);
+            self.endpoints[end].process_ended = true;
+            env.observer.discard_unread(env.now(), end, usize::MAX);
             if send_resets && intact {
                 self.send_reset(env, end);
             }

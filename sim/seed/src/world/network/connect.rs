@@ -10,12 +10,12 @@ use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
 use std::time::Duration;
 
-use host::arm::{Close, Done, Ticket};
+use host::arm::{CloseMode, OpOutput, Ticket};
 use host::unit::nanos;
-use host::{Addr, Style};
+use host::{Addr, DeliveryMode};
 
 use super::endpoint::Endpoint;
-use super::link::Route;
+use super::link::HostPair;
 use super::{Listener, Network};
 use crate::Time;
 use crate::model::link::exponential_backoff;
@@ -27,12 +27,12 @@ use crate::world::scheduler::WaitReason;
 /// The internal port number of `HOST:0/udp`.
 const FIRST_DATAGRAM_PORT: Port = 1 << 16;
 
-fn resolve(env: &Env, addr: &Addr) -> Result<(usize, Port)> {
+fn resolve_addr(env: &Env, addr: &Addr) -> Result<(usize, Port)> {
     let bad = || Error::new(ErrorKind::InvalidInput, format!("`{addr}` is not HOST:PORT"));
     let (name, port) = addr.0.rsplit_once(':').ok_or_else(bad)?;
     let (port, base) = port.strip_suffix("/udp").map_or((port, 0), |p| (p, FIRST_DATAGRAM_PORT));
     let port = Port::from(port.parse::<u16>().map_err(|_| bad())?) + base;
-    match env.hosts.find(name) {
+    match env.hosts.index_of(name) {
         Some(host) => Ok((host, port)),
         None => Err(Error::new(ErrorKind::NotFound, format!("no host `{name}`"))),
     }
@@ -49,13 +49,13 @@ fn handshake_backoff(env: &Env, attempt: u32) -> Time {
 }
 
 /// Builds the result of a successful connect or accept.
-fn connection(env: &Env, end: usize, peer_host: usize) -> Result<Done> {
-    Ok(Done::Conn(end as u64, env.hosts[peer_host].name().to_string()))
+fn connection_result(env: &Env, end: usize, peer_host: usize) -> Result<OpOutput> {
+    Ok(OpOutput::Conn(end as u64, env.hosts[peer_host].name().to_string()))
 }
 
 impl Network {
-    pub fn listen(&mut self, env: &Env, host: usize, addr: &Addr) -> Result<Done> {
-        let (at, port) = resolve(env, addr)?;
+    pub fn listen(&mut self, env: &Env, host: usize, addr: &Addr) -> Result<OpOutput> {
+        let (at, port) = resolve_addr(env, addr)?;
         if at != host {
             let text = format!("{addr} is not an address of this host");
             return Err(Error::new(ErrorKind::AddrNotAvailable, text));
@@ -65,27 +65,28 @@ impl Network {
         }
         self.last_listener_id += 1;
         let id = self.last_listener_id;
-        let listener = Listener { id, backlog: VecDeque::new(), acceptors: VecDeque::new() };
+        let listener = Listener { id, backlog: VecDeque::new(), pending_accepts: VecDeque::new() };
         self.listeners.insert((host, port), listener);
-        Ok(Done::Number(id))
+        Ok(OpOutput::Number(id))
     }
 
     pub(super) fn is_listening(&self, env: &Env, host: usize, port: Port) -> bool {
-        env.hosts[host].is_live() && self.listeners.contains_key(&(host, port))
+        env.hosts[host].has_process() && self.listeners.contains_key(&(host, port))
     }
 
     pub fn submit_accept(&mut self, env: &mut Env, host: usize, id: u64) -> Ticket {
         let Some(listener) = self.listeners.values_mut().find(|listener| listener.id == id) else {
             let error = Error::new(ErrorKind::NotConnected, "not listening");
-            return env.scheduler.completed(host, Err(error));
+            return env.scheduler.completed_request(host, Err(error));
         };
         if let Some(end) = listener.backlog.pop_front() {
-            return env
-                .scheduler
-                .completed(host, connection(env, end, self.endpoints[end].peer_host));
+            return env.scheduler.completed_request(
+                host,
+                connection_result(env, end, self.endpoints[end].peer_host),
+            );
         }
-        let ticket = env.scheduler.request(host, WaitReason::Accept);
-        listener.acceptors.push_back(ticket);
+        let ticket = env.scheduler.open_request(host, WaitReason::Accept);
+        listener.pending_accepts.push_back(ticket);
         ticket
     }
 
@@ -95,7 +96,7 @@ impl Network {
         if let Some(key) = found.map(|(key, _)| *key) {
             let listener = self.listeners.remove(&key).expect("the listener was just found");
             for end in listener.backlog {
-                self.close(env, end, Close::Abort);
+                self.close_endpoint(env, end, CloseMode::Abort);
             }
         }
     }
@@ -106,74 +107,84 @@ impl Network {
         host: usize,
         addr: &Addr,
         timeout: Duration,
-        style: Style,
+        delivery_mode: DeliveryMode,
     ) -> Ticket {
-        let (to, port) = match resolve(env, addr) {
+        let (to_host, port) = match resolve_addr(env, addr) {
             Ok(target) => target,
-            Err(error) => return env.scheduler.completed(host, Err(error)),
+            Err(error) => return env.scheduler.completed_request(host, Err(error)),
         };
-        let ticket = env.scheduler.request(host, WaitReason::Connect);
+        let connect_ticket = env.scheduler.open_request(host, WaitReason::Connect);
         let deadline = env.now().saturating_add(nanos(timeout));
-        env.scheduler.schedule(deadline, NetworkEvent::ConnectTimeout(ticket));
-        self.send_syn(env, Syn { ticket, from: host, to, port, style, attempt: 0 });
-        ticket
+        env.scheduler.schedule(deadline, NetworkEvent::ConnectTimeout(connect_ticket));
+        self.send_syn(
+            env,
+            Syn {
+                connect_ticket,
+                from_host: host,
+                to_host,
+                port,
+                delivery_mode,
+                retransmissions: 0,
+            },
+        );
+        connect_ticket
     }
 
     fn send_syn(&mut self, env: &mut Env, syn: Syn) {
-        let route = (syn.from, syn.to);
-        let (delay, attempt) = if self.is_reachable(env, route) {
-            (self.links[route].latency(env, route), syn.attempt)
+        let route = (syn.from_host, syn.to_host);
+        let (delay, retransmissions) = if self.is_reachable(env, route) {
+            (self.links[route].sample_latency(env, route), syn.retransmissions)
         } else {
-            self.links[route].count_blocked(env, None);
-            (handshake_backoff(env, syn.attempt), syn.attempt + 1)
+            self.links[route].count_blocked_packet(env, None);
+            (handshake_backoff(env, syn.retransmissions), syn.retransmissions + 1)
         };
-        env.scheduler.schedule_in(delay, NetworkEvent::Syn(Syn { attempt, ..syn }));
+        env.scheduler.schedule_in(delay, NetworkEvent::Syn(Syn { retransmissions, ..syn }));
     }
 
     pub(super) fn on_syn(&mut self, env: &mut Env, syn: Syn) {
-        let Syn { ticket, from, to, port, style, .. } = syn;
-        if !env.scheduler.is_waiting(ticket) {
+        let Syn { connect_ticket, from_host, to_host, port, delivery_mode, .. } = syn;
+        if !env.scheduler.is_pending(connect_ticket) {
             return;
         }
-        env.note("syn", env.hosts.identity(from), env.hosts.identity(to));
-        if !self.is_reachable(env, (from, to)) {
+        env.add_to_digest("syn", env.hosts.rng_key(from_host), env.hosts.rng_key(to_host));
+        if !self.is_reachable(env, (from_host, to_host)) {
             return self.send_syn(env, syn);
         }
-        if !self.is_listening(env, to, port) {
-            let back = (to, from);
+        if !self.is_listening(env, to_host, port) {
+            let back = (to_host, from_host);
             if self.is_reachable(env, back) {
-                let latency = self.links[back].latency(env, back);
-                env.scheduler.schedule_in(latency, NetworkEvent::Refused(ticket));
+                let latency = self.links[back].sample_latency(env, back);
+                env.scheduler.schedule_in(latency, NetworkEvent::ConnectRefused(connect_ticket));
             }
             return;
         }
-        let end = self.establish(env, (from, to), port, style);
-        if self.message_fault_count > 0 && style == Style::Stream {
-            self.maybe_record_for_replay(env, end, port);
+        let end = self.establish_connection(env, (from_host, to_host), port, delivery_mode);
+        if self.message_fault_count > 0 && delivery_mode == DeliveryMode::Stream {
+            self.maybe_start_replay_capture(env, end, port);
         }
-        self.send_syn_ack(env, ticket, end, 0);
+        self.send_syn_ack(env, connect_ticket, end, 0);
     }
 
     /// Creates a connection and passes it to the listener, which must exist. Returns the connecting
     /// side's endpoint.
-    pub(super) fn establish(
+    pub(super) fn establish_connection(
         &mut self,
         env: &mut Env,
-        route: Route,
+        route: HostPair,
         port: Port,
-        style: Style,
+        delivery_mode: DeliveryMode,
     ) -> usize {
         let (from, to) = route;
         let initiator = self.endpoints.len();
         let accepted = initiator + 1;
-        let number = self.links[route].add_connection();
-        for (host, peer_host, peer) in [(from, to, accepted), (to, from, initiator)] {
+        let connection_number = self.links[route].next_connection_number();
+        for (host, peer_host, peer_endpoint) in [(from, to, accepted), (to, from, initiator)] {
             self.endpoints.push(Endpoint {
                 host,
-                peer,
+                peer_endpoint,
                 peer_host,
-                style,
-                number,
+                delivery_mode,
+                connection_number,
                 ..Endpoint::default()
             });
         }
@@ -181,31 +192,39 @@ impl Network {
             .listeners
             .get_mut(&(to, port))
             .expect("the caller checked that the host is listening");
-        match listener.acceptors.pop_front() {
-            Some(acceptor) => env.scheduler.complete(acceptor, connection(env, accepted, from)),
+        match listener.pending_accepts.pop_front() {
+            Some(acceptor) => {
+                env.scheduler.complete_request(acceptor, connection_result(env, accepted, from))
+            }
             None => listener.backlog.push_back(accepted),
         }
         initiator
     }
 
     /// Sends the SYN-ACK to the connecting side's endpoint `end`.
-    fn send_syn_ack(&mut self, env: &mut Env, ticket: Ticket, end: usize, attempt: u32) {
+    fn send_syn_ack(&mut self, env: &mut Env, connect_ticket: Ticket, end: usize, attempt: u32) {
         let back = (self.endpoints[end].peer_host, self.endpoints[end].host);
-        let (delay, attempt) = if self.is_reachable(env, back) {
-            (self.links[back].latency(env, back), 0)
+        let (delay, retransmissions) = if self.is_reachable(env, back) {
+            (self.links[back].sample_latency(env, back), 0)
         } else {
             (handshake_backoff(env, attempt), attempt + 1)
         };
-        env.scheduler.schedule_in(delay, NetworkEvent::SynAck { ticket, end, attempt });
+        env.scheduler.schedule_in(
+            delay,
+            NetworkEvent::SynAck { connect_ticket, endpoint: end, retransmissions },
+        );
     }
 
     pub(super) fn on_syn_ack(&mut self, env: &mut Env, ticket: Ticket, end: usize, attempt: u32) {
-        if !env.scheduler.is_waiting(ticket) {
-            self.close(env, end, Close::Abort);
+        if !env.scheduler.is_pending(ticket) {
+            self.close_endpoint(env, end, CloseMode::Abort);
         } else if attempt > 0 {
             self.send_syn_ack(env, ticket, end, attempt);
         } else {
-            env.scheduler.complete(ticket, connection(env, end, self.endpoints[end].peer_host));
+            env.scheduler.complete_request(
+                ticket,
+                connection_result(env, end, self.endpoints[end].peer_host),
+            );
         }
     }
 }

@@ -5,22 +5,22 @@ use std::io::ErrorKind;
 
 use host::arm::Ticket;
 use host::unit::nanos;
-use host::{Chunks, Class, Style};
+use host::{Chunks, DeliveryMode, IoClass};
 
-use super::link::Route;
+use super::link::HostPair;
 use crate::Time;
-use crate::model::overlaps::Overlaps;
-use crate::observe::{RunActivity, Step};
+use crate::model::overlaps::ActiveFaultValues;
+use crate::observe::{DeliveryStep, RunActivity};
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
 
 /// The messages sent on a connection, saved so that a fault can replay them.
-pub(super) struct Replay {
+pub(super) struct ConnectionReplay {
     pub port: Port,
-    pub messages: Vec<(Class, Chunks)>,
+    pub messages: Vec<(IoClass, Chunks)>,
     pub plan_entry: usize,
     /// The delay between the end of the connection and the arrival of the replay.
-    pub after: Time,
+    pub delay_ns: Time,
     /// The connection has ended without a response, and the replay is scheduled.
     pub scheduled: bool,
 }
@@ -30,26 +30,26 @@ pub(super) struct Replay {
 pub(super) struct Endpoint {
     pub host: usize,
     /// The other endpoint.
-    pub peer: usize,
+    pub peer_endpoint: usize,
     pub peer_host: usize,
-    pub style: Style,
+    pub delivery_mode: DeliveryMode,
     /// The connection's sequence number among those that the connecting host has opened to the
     /// listening host.
-    pub number: u64,
+    pub connection_number: u64,
     /// The faults that make a middlebox forget this connection.
-    pub forgotten: Overlaps<()>,
-    pub replay: Option<Box<Replay>>,
+    pub middlebox_faults: ActiveFaultValues<()>,
+    pub replay: Option<Box<ConnectionReplay>>,
     /// The process that owned the socket has ended.
-    pub dead: bool,
+    pub process_ended: bool,
     pub error: Option<ErrorKind>,
 
     pub inbox: VecDeque<Chunks>,
     /// The number of messages in the inbox that a slow reader may already read.
-    pub readable: usize,
+    pub readable_messages: usize,
     /// When the node last read a message, or when the first message in the inbox arrived.
     pub unread_since: Time,
     pub eof: bool,
-    pub receiver: Option<Ticket>,
+    pub pending_recv: Option<Ticket>,
     pub read_closed: bool,
 
     pub write_closed: bool,
@@ -63,20 +63,20 @@ pub(super) struct Endpoint {
     pub user_timeout: Option<Time>,
     pub probing_window: bool,
     /// Bytes that were sent and that the peer's node has not read yet.
-    pub in_flight: u64,
+    pub in_flight_bytes: u64,
     /// The arrival time of the last packet that this endpoint sent.
-    pub last_arrival: Time,
+    pub last_sent_arrives_at: Time,
 }
 
 impl Endpoint {
     /// The link that this endpoint sends over.
-    pub fn route(&self) -> Route {
+    pub fn route(&self) -> HostPair {
         (self.host, self.peer_host)
     }
 
     /// Whether the socket's process is alive and the socket has no error.
-    pub fn is_intact(&self) -> bool {
-        !self.dead && self.error.is_none()
+    pub fn is_alive_without_error(&self) -> bool {
+        !self.process_ended && self.error.is_none()
     }
 
     pub fn is_closed(&self) -> bool {
@@ -85,25 +85,26 @@ impl Endpoint {
 
     /// The error that a send would get.
     pub fn send_error(&self) -> Option<ErrorKind> {
-        self.error.or((self.dead || self.write_closed).then_some(ErrorKind::BrokenPipe))
+        self.error.or((self.process_ended || self.write_closed).then_some(ErrorKind::BrokenPipe))
     }
 
     pub fn window_has_room(&self, env: &Env, bytes: u64) -> bool {
-        self.in_flight == 0 || self.in_flight + bytes <= env.profile.hardware.link_window.0
+        self.in_flight_bytes == 0
+            || self.in_flight_bytes + bytes <= env.profile.hardware.link_window.0
     }
 
     /// How long the endpoint retransmits before the connection times out.
-    pub fn timeout_ns(&self, env: &Env) -> Time {
+    pub fn retransmit_give_up_ns(&self, env: &Env) -> Time {
         self.user_timeout.unwrap_or(nanos(env.profile.hardware.link_give_up))
     }
 
     /// Builds the packet for an outgoing message, and reports the send to the observer.
     #[inline]
-    pub fn packet(&self, env: &mut Env, class: Class, body: Chunks) -> Packet {
+    pub fn build_packet(&self, env: &mut Env, class: IoClass, body: Chunks) -> Packet {
         let mut number = 0;
-        if env.observation.is_on() {
-            let by = env.actor(self.host);
-            number = env.observation.on_send(env.now(), by, self.peer_host, class, body.len());
+        if env.observer.is_enabled() {
+            let by = env.current_actor(self.host);
+            number = env.observer.on_send(env.now(), by, self.peer_host, class, body.len());
         }
         Packet::Message(class, body, number)
     }
@@ -111,7 +112,7 @@ impl Endpoint {
 
 /// Reports a step in a message's delivery to the observer.
 #[inline]
-pub(super) fn report_step(env: &Env, packet: &Packet, step: Step) {
+pub(super) fn report_delivery_step(env: &Env, packet: &Packet, step: DeliveryStep) {
     if let Packet::Message(_, _, message_id) = *packet {
         env.notify_observer(|| RunActivity::Frame { frame: message_id, step });
     }

@@ -8,49 +8,49 @@
 
 use std::collections::VecDeque;
 
-use host::Style;
+use host::DeliveryMode;
 use host::unit::Ratio;
 
 use super::Network;
-use super::endpoint::{Endpoint, report_step};
-use super::link::{Parked, Route, Slowdown};
+use super::endpoint::{Endpoint, report_delivery_step};
+use super::link::{HostPair, LinkSlowdown, ParkedPacket};
 use crate::Time;
-use crate::draw::mix;
+use crate::draw::hash_pair;
 use crate::event::KernelEvent;
-use crate::observe::Step;
+use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::scheduled_event::NetworkEvent;
 
 /// Emits an event on the sending host. `event` builds it from the receiving host's index and name.
-fn emit(env: &mut Env, (from, to): Route, event: fn(usize, String) -> KernelEvent) {
-    env.outbox.push(from, event(to, env.hosts[to].name().to_string()));
+fn emit_link_event(env: &mut Env, (from, to): HostPair, event: fn(usize, String) -> KernelEvent) {
+    env.event_outbox.push(from, event(to, env.hosts[to].name().to_string()));
 }
 
 impl Network {
-    pub fn partition(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+    pub fn partition(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         self.links[route].partition(plan_entry);
-        emit(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
+        emit_link_event(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
     }
 
-    pub fn heal(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
+    pub fn heal(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         if self.links[route].heal(plan_entry) {
             self.emit_if_healed(env, route);
         }
     }
 
-    fn emit_if_healed(&self, env: &mut Env, route: Route) {
+    fn emit_if_healed(&self, env: &mut Env, route: HostPair) {
         if !self.is_blocked(route) {
-            emit(env, route, |to, to_name| KernelEvent::LinkHealed { to, to_name });
+            emit_link_event(env, route, |to, to_name| KernelEvent::LinkHealed { to, to_name });
         }
     }
 
-    pub fn hold(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
-        self.links[route].hold(plan_entry);
-        emit(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
+    pub fn hold_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+        self.links[route].begin_hold(plan_entry);
+        emit_link_event(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
     }
 
-    pub fn release(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
-        if !self.links[route].release(plan_entry) {
+    pub fn release_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+        if !self.links[route].end_hold(plan_entry) {
             return;
         }
         self.emit_if_healed(env, route);
@@ -59,24 +59,26 @@ impl Network {
         }
         let all = self.links[route].take_parked();
         for parked in &all {
-            if let Parked::Packet(_, packet) = parked {
-                self.buffered_bytes -= packet.bytes();
+            if let ParkedPacket::Packet(_, packet) = parked {
+                self.buffered_bytes -= packet.payload_len();
             }
         }
         if !self.is_reachable(env, route) {
-            return self.return_to_senders(env, all);
+            return self.requeue_for_retransmit(env, all);
         }
         for parked in all {
             match parked {
-                Parked::Packet(end, packet) if self.endpoints[end].style == Style::Datagram => {
+                ParkedPacket::Packet(end, packet)
+                    if self.endpoints[end].delivery_mode == DeliveryMode::Datagram =>
+                {
                     self.transmit_datagram(env, end, packet);
                 }
-                Parked::Packet(end, packet) => self.transmit(env, end, packet),
-                Parked::Reset(end) => {
-                    self.send_control(
+                ParkedPacket::Packet(end, packet) => self.transmit_stream_packet(env, end, packet),
+                ParkedPacket::Reset(end) => {
+                    self.send_control_packet(
                         env,
                         end,
-                        NetworkEvent::Reset { end: self.endpoints[end].peer },
+                        NetworkEvent::Reset { endpoint: self.endpoints[end].peer_endpoint },
                     );
                 }
             }
@@ -84,42 +86,44 @@ impl Network {
     }
 
     /// Puts undeliverable packets back at the front of their senders' retransmission queues.
-    fn return_to_senders(&mut self, env: &mut Env, all: VecDeque<Parked>) {
+    fn requeue_for_retransmit(&mut self, env: &mut Env, all: VecDeque<ParkedPacket>) {
         for parked in all.into_iter().rev() {
-            let Parked::Packet(end, packet) = parked else { continue };
+            let ParkedPacket::Packet(end, packet) = parked else { continue };
             let e = &mut self.endpoints[end];
-            if e.style == Style::Datagram || e.error.is_some() {
-                report_step(
+            if e.delivery_mode == DeliveryMode::Datagram || e.error.is_some() {
+                report_delivery_step(
                     env,
                     &packet,
-                    Step::Lost("the link was partitioned while it held the message"),
+                    DeliveryStep::Lost("the link was partitioned while it held the message"),
                 );
             } else if e.retransmit_queue.is_empty() {
                 self.retransmit_later(env, end, packet);
             } else {
-                self.buffered_bytes += packet.bytes();
+                self.buffered_bytes += packet.payload_len();
                 e.retransmit_queue.push_front(packet);
             }
         }
     }
 
-    pub fn forget_connections(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
-        self.links[route].forget(plan_entry);
-        for e in self.endpoints.iter_mut().filter(|e| e.route() == route && e.is_intact()) {
-            e.forgotten.put(plan_entry, ());
+    pub fn begin_middlebox_fault(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+        self.links[route].begin_middlebox_fault(plan_entry);
+        for e in
+            self.endpoints.iter_mut().filter(|e| e.route() == route && e.is_alive_without_error())
+        {
+            e.middlebox_faults.put(plan_entry, ());
         }
-        emit(env, route, |to, to_name| KernelEvent::LinkForgot { to, to_name });
+        emit_link_event(env, route, |to, to_name| KernelEvent::LinkForgot { to, to_name });
     }
 
-    pub fn remember_connections(&mut self, env: &mut Env, route: Route, plan_entry: usize) {
-        if !self.links[route].remember(plan_entry) {
+    pub fn end_middlebox_fault(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+        if !self.links[route].end_middlebox_fault(plan_entry) {
             return;
         }
         for e in self.endpoints.iter_mut().filter(|e| e.route() == route) {
-            e.forgotten.take(plan_entry);
+            e.middlebox_faults.take(plan_entry);
         }
         if !self.links[route].has_forgotten_connections() {
-            emit(env, route, |to, to_name| KernelEvent::LinkRemembers { to, to_name });
+            emit_link_event(env, route, |to, to_name| KernelEvent::LinkRemembers { to, to_name });
         }
     }
 
@@ -128,22 +132,23 @@ impl Network {
     pub fn reset_connections(
         &mut self,
         env: &mut Env,
-        route: Route,
+        route: HostPair,
         plan_entry: usize,
         key: u64,
         fraction: Ratio,
     ) {
-        let key = mix(key, env.hosts.link_identity(route));
-        let is_open = |e: &Endpoint| e.is_intact() && !e.is_closed();
+        let key = hash_pair(key, env.hosts.link_rng_key(route));
+        let is_open = |e: &Endpoint| e.is_alive_without_error() && !e.is_closed();
         for end in 0..self.endpoints.len() {
             let e = &self.endpoints[end];
-            let peer = e.peer;
-            let is_initiator = peer == end + 1 && e.route() == route && e.style == Style::Stream;
+            let peer = e.peer_endpoint;
+            let is_initiator =
+                peer == end + 1 && e.route() == route && e.delivery_mode == DeliveryMode::Stream;
             if is_initiator
                 && (is_open(e) || is_open(&self.endpoints[peer]))
                 && env
                     .draws
-                    .stream("connection_reset", key, mix(e.number, env.now()))
+                    .stream("connection_reset", key, hash_pair(e.connection_number, env.now()))
                     .chance(fraction.0)
             {
                 env.faults.add_effects(plan_entry, 1);
@@ -153,20 +158,20 @@ impl Network {
         }
     }
 
-    pub fn slow_link(&mut self, route: Route, plan_entry: usize, slowdown: Slowdown) {
-        self.links[route].slow(plan_entry, slowdown);
+    pub fn begin_slowdown(&mut self, route: HostPair, plan_entry: usize, slowdown: LinkSlowdown) {
+        self.links[route].begin_slowdown(plan_entry, slowdown);
     }
 
-    pub fn unslow_link(&mut self, route: Route, plan_entry: usize) {
-        self.links[route].unslow(plan_entry);
+    pub fn end_slowdown(&mut self, route: HostPair, plan_entry: usize) {
+        self.links[route].end_slowdown(plan_entry);
     }
 
     /// Makes the link lose `fraction` of its packets, until `until` at the latest.
-    pub fn begin_loss(&mut self, route: Route, plan_entry: usize, fraction: Ratio, until: Time) {
+    pub fn begin_loss(&mut self, route: HostPair, plan_entry: usize, fraction: Ratio, until: Time) {
         self.links[route].begin_loss(plan_entry, fraction, until);
     }
 
-    pub fn end_loss(&mut self, route: Route, plan_entry: usize) {
+    pub fn end_loss(&mut self, route: HostPair, plan_entry: usize) {
         self.links[route].end_loss(plan_entry);
     }
 }

@@ -10,47 +10,47 @@
 //! leaves no gap. Not modelled: corruption of control packets.
 
 use host::unit::Ratio;
-use host::{Chunks, Class, Rng};
+use host::{Chunks, IoClass, Rng};
 
 use super::Network;
-use super::endpoint::report_step;
-use super::link::{MessageFault, MessageFaultKind as Kind, Route};
+use super::endpoint::report_delivery_step;
+use super::link::{HostPair, MessageFault, MessageFaultKind as Kind};
 use crate::Time;
-use crate::draw::mix;
-use crate::observe::Step;
+use crate::draw::hash_pair;
+use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 
 impl Network {
-    pub fn begin_message_fault(&mut self, route: Route, fault: MessageFault) {
+    pub fn begin_message_fault(&mut self, route: HostPair, fault: MessageFault) {
         self.links[route].begin_message_fault(fault);
         self.message_fault_count += 1;
     }
 
-    pub fn end_message_fault(&mut self, route: Route, plan_entry: usize) {
+    pub fn end_message_fault(&mut self, route: HostPair, plan_entry: usize) {
         if self.links[route].end_message_fault(plan_entry) {
             self.message_fault_count -= 1;
         }
     }
 
     /// Returns the id by which faults refer to a message class, assigning one if needed.
-    pub fn class_id(&mut self, class: &str) -> usize {
-        self.classes.iter().position(|known| known == class).unwrap_or_else(|| {
-            self.classes.push(class.to_string());
-            self.classes.len() - 1
+    pub fn intern_message_class(&mut self, class: &str) -> usize {
+        self.message_classes.iter().position(|known| known == class).unwrap_or_else(|| {
+            self.message_classes.push(class.to_string());
+            self.message_classes.len() - 1
         })
     }
 
     /// Whether a fault drops the next message of this endpoint before it is sent.
-    pub(super) fn is_filtered(&mut self, env: &mut Env, end: usize, class: Class) -> bool {
+    pub(super) fn drops_next_message(&mut self, env: &mut Env, end: usize, class: IoClass) -> bool {
         let route = self.endpoints[end].route();
-        let (faults, n) = self.links[route].next_message(env.now());
+        let (faults, n) = self.links[route].faults_for_next_message(env.now());
         for fault in faults {
-            if let Kind::Drop { class: id, fraction } = fault.kind
-                && self.classes[id] == class.0
-                && sample_hit(env, fault, fraction, "class_lossy", route, n).is_some()
+            if let Kind::Drop { class_id: id, fraction } = fault.kind
+                && self.message_classes[id] == class.0
+                && sample_fault_hit(env, fault, fraction, "class_lossy", route, n).is_some()
             {
-                env.note("filtered", end as u64, n);
+                env.add_to_digest("filtered", end as u64, n);
                 return true;
             }
         }
@@ -58,33 +58,33 @@ impl Network {
     }
 
     /// Applies the link's faults to a stream packet. Returns the extra delay.
-    pub(super) fn inject_into_stream(
+    pub(super) fn apply_stream_faults(
         &mut self,
         env: &mut Env,
         end: usize,
         packet: &mut Packet,
     ) -> Time {
         let route = self.endpoints[end].route();
-        let (faults, n) = self.links[route].next_message(env.now());
+        let (faults, n) = self.links[route].faults_for_next_message(env.now());
         let mut delay = 0;
         for fault in faults {
             match fault.kind {
-                Kind::Delay { fraction, by_ns } => {
-                    let number = self.endpoints[end].number;
+                Kind::Delay { fraction, max_delay_ns: by_ns } => {
+                    let number = self.endpoints[end].connection_number;
                     if let Some(mut rng) =
-                        sample_hit(env, fault, fraction, "frames_reordered", route, number)
+                        sample_fault_hit(env, fault, fraction, "frames_reordered", route, number)
                     {
                         delay += 1 + rng.below(by_ns.max(1));
                     }
                 }
-                Kind::Corrupt { fraction, caught } => {
+                Kind::Corrupt { fraction, detected_fraction: caught } => {
                     if let Some(mut rng) =
-                        sample_hit(env, fault, fraction, "frames_corrupted", route, n)
+                        sample_fault_hit(env, fault, fraction, "frames_corrupted", route, n)
                     {
                         if rng.chance(caught.0) {
-                            delay += self.link(route).law.retry_delay(0);
+                            delay += self.link_model(route).law.retry_delay(0);
                         } else {
-                            corrupt(env, end, packet, &mut rng);
+                            corrupt_one_byte(env, end, packet, &mut rng);
                         }
                     }
                 }
@@ -96,7 +96,7 @@ impl Network {
 
     /// Applies the link's faults to a datagram that would arrive at `at`, and delivers it unless it
     /// is dropped.
-    pub(super) fn inject_into_datagram(
+    pub(super) fn deliver_with_faults(
         &mut self,
         env: &mut Env,
         end: usize,
@@ -104,41 +104,42 @@ impl Network {
         mut packet: Packet,
     ) {
         let route = self.endpoints[end].route();
-        let (faults, n) = self.links[route].next_message(env.now());
+        let (faults, n) = self.links[route].faults_for_next_message(env.now());
         let mut duplicate_after = None;
         for fault in faults {
             match fault.kind {
-                Kind::Duplicate { fraction, within_ns } => {
+                Kind::Duplicate { fraction, max_delay_ns } => {
                     if let Some(mut rng) =
-                        sample_hit(env, fault, fraction, "frames_duplicated", route, n)
+                        sample_fault_hit(env, fault, fraction, "frames_duplicated", route, n)
                     {
-                        duplicate_after = Some(1 + rng.below(within_ns.max(1)));
+                        duplicate_after = Some(1 + rng.below(max_delay_ns.max(1)));
                     }
                 }
-                Kind::Delay { fraction, by_ns } => {
+                Kind::Delay { fraction, max_delay_ns: by_ns } => {
                     if let Some(mut rng) =
-                        sample_hit(env, fault, fraction, "frames_reordered", route, n)
+                        sample_fault_hit(env, fault, fraction, "frames_reordered", route, n)
                     {
                         at += 1 + rng.below(by_ns.max(1));
                     }
                 }
-                Kind::Corrupt { fraction, caught } => {
+                Kind::Corrupt { fraction, detected_fraction } => {
                     if let Some(mut rng) =
-                        sample_hit(env, fault, fraction, "frames_corrupted", route, n)
+                        sample_fault_hit(env, fault, fraction, "frames_corrupted", route, n)
                     {
-                        if rng.chance(caught.0) {
-                            let lost =
-                                Step::Lost("it was corrupted and failed the link-layer checksum");
-                            return report_step(env, &packet, lost);
+                        if rng.chance(detected_fraction.0) {
+                            let lost = DeliveryStep::Lost(
+                                "it was corrupted and failed the link-layer checksum",
+                            );
+                            return report_delivery_step(env, &packet, lost);
                         }
-                        corrupt(env, end, &mut packet, &mut rng);
+                        corrupt_one_byte(env, end, &mut packet, &mut rng);
                     }
                 }
                 Kind::Drop { .. } => {}
             }
         }
         if let (Some(later), Packet::Message(class, body, _)) = (duplicate_after, &packet) {
-            let copy = self.endpoints[end].packet(env, *class, body.clone());
+            let copy = self.endpoints[end].build_packet(env, *class, body.clone());
             self.deliver_datagram(env, end, at + later, copy);
         }
         self.deliver_datagram(env, end, at, packet);
@@ -147,22 +148,23 @@ impl Network {
 
 /// Samples whether a fault affects message or connection `n`. If so, counts the effect and returns
 /// the random stream.
-fn sample_hit(
+fn sample_fault_hit(
     env: &mut Env,
     fault: MessageFault,
     fraction: Ratio,
     stream: &str,
-    route: Route,
+    route: HostPair,
     n: u64,
 ) -> Option<Rng> {
-    let mut rng = env.draws.stream(stream, mix(fault.key, env.hosts.link_identity(route)), n);
+    let mut rng =
+        env.draws.stream(stream, hash_pair(fault.rng_key, env.hosts.link_rng_key(route)), n);
     let hit = rng.chance(fraction.0);
     env.faults.add_effects(fault.plan_entry, u64::from(hit));
     hit.then_some(rng)
 }
 
 /// Changes one byte of a message.
-fn corrupt(env: &mut Env, end: usize, packet: &mut Packet, rng: &mut Rng) {
+fn corrupt_one_byte(env: &mut Env, end: usize, packet: &mut Packet, rng: &mut Rng) {
     let Packet::Message(_, body, _) = packet else { return };
     if body.is_empty() {
         return;
@@ -171,6 +173,6 @@ fn corrupt(env: &mut Env, end: usize, packet: &mut Packet, rng: &mut Rng) {
     let at = rng.below(bytes.len() as u64);
     bytes[at as usize] ^= 1 + rng.below(255) as u8;
     *body = Chunks::from(bytes);
-    report_step(env, packet, Step::Damaged);
-    env.note("damaged", end as u64, at);
+    report_delivery_step(env, packet, DeliveryStep::Damaged);
+    env.add_to_digest("damaged", end as u64, at);
 }

@@ -32,16 +32,16 @@ use super::packet::Port;
 use super::scheduled_event::NetworkEvent;
 use crate::model::link::{Link as LinkModel, LinkParams};
 use endpoint::Endpoint;
-use link::{Link, Route};
-pub(crate) use link::{MessageFault, MessageFaultKind, Slowdown};
+use link::{HostPair, Link};
+pub(crate) use link::{LinkSlowdown, MessageFault, MessageFaultKind};
 use per_link::PerLink;
-use reader::Reader;
+use reader::ReadThrottle;
 
 struct Listener {
     id: u64,
     /// Endpoints that have not been accepted.
     backlog: VecDeque<usize>,
-    acceptors: VecDeque<Ticket>,
+    pending_accepts: VecDeque<Ticket>,
 }
 
 /// The links, connections and listeners of all hosts.
@@ -54,11 +54,11 @@ pub(crate) struct Network {
     listeners: BTreeMap<(usize, Port), Listener>,
     last_listener_id: u64,
     /// Indexed by host.
-    readers: Vec<Reader>,
+    read_throttles: Vec<ReadThrottle>,
     /// The number of [`MessageFault`]s on all links.
     message_fault_count: usize,
     /// The message classes that these faults refer to, indexed by class id.
-    classes: Vec<String>,
+    message_classes: Vec<String>,
     buffered_bytes: u64,
 }
 
@@ -77,32 +77,38 @@ impl Network {
             links: PerLink::new(hosts, Link::new(params), |link| {
                 Link::new(link.model().law.clone())
             }),
-            readers: (0..hosts).map(|_| Reader::default()).collect(),
+            read_throttles: (0..hosts).map(|_| ReadThrottle::default()).collect(),
             ..Network::default()
         }
     }
 
     #[inline]
-    pub(super) fn handle(&mut self, env: &mut Env, event: NetworkEvent) {
+    pub(super) fn handle_event(&mut self, env: &mut Env, event: NetworkEvent) {
         match event {
             NetworkEvent::ConnectTimeout(ticket) => {
                 let error = Error::new(ErrorKind::TimedOut, "no answer in time");
-                env.scheduler.complete(ticket, Err(error));
+                env.scheduler.complete_request(ticket, Err(error));
             }
-            NetworkEvent::Refused(ticket) => {
+            NetworkEvent::ConnectRefused(ticket) => {
                 let error = Error::new(ErrorKind::ConnectionRefused, "nobody listens");
-                env.scheduler.complete(ticket, Err(error));
+                env.scheduler.complete_request(ticket, Err(error));
             }
             NetworkEvent::Syn(syn) => self.on_syn(env, syn),
-            NetworkEvent::SynAck { ticket, end, attempt } => {
-                self.on_syn_ack(env, ticket, end, attempt);
+            NetworkEvent::SynAck { connect_ticket, endpoint, retransmissions } => {
+                self.on_syn_ack(env, connect_ticket, endpoint, retransmissions);
             }
-            NetworkEvent::Arrive { end, packet } => self.on_arrival(env, end, packet),
-            NetworkEvent::Retransmit { end } => self.on_retransmit_timer(env, end),
-            NetworkEvent::WindowProbe { end } => self.on_window_probe(env, end),
-            NetworkEvent::Reset { end } => self.on_reset(env, end),
-            NetworkEvent::Replay { end, plan_entry } => self.on_replay(env, end, plan_entry),
-            NetworkEvent::Readable { end, epoch } => self.on_readable(env, end, epoch),
+            NetworkEvent::PacketArrival { endpoint, packet } => {
+                self.on_arrival(env, endpoint, packet)
+            }
+            NetworkEvent::Retransmit { endpoint } => self.on_retransmit_timer(env, endpoint),
+            NetworkEvent::WindowProbe { endpoint } => self.on_window_probe(env, endpoint),
+            NetworkEvent::Reset { endpoint } => self.on_reset(env, endpoint),
+            NetworkEvent::ReplayConnection { endpoint, plan_entry } => {
+                self.on_replay(env, endpoint, plan_entry)
+            }
+            NetworkEvent::ThrottledReadDue { endpoint, rate_epoch } => {
+                self.on_readable(env, endpoint, rate_epoch)
+            }
         }
     }
 
@@ -111,20 +117,22 @@ impl Network {
         self.buffered_bytes
     }
 
-    pub fn link(&self, route: Route) -> &LinkModel {
+    pub fn link_model(&self, route: HostPair) -> &LinkModel {
         self.links[route].model()
     }
 
     /// Whether a fault partitions or holds the link, so that nothing sent now arrives before the
     /// fault ends.
-    pub fn is_blocked(&self, route: Route) -> bool {
+    pub fn is_blocked(&self, route: HostPair) -> bool {
         self.links[route].is_blocked()
     }
 
     /// Whether any node cannot reach another, at least over their existing connections.
     pub fn any_node_is_unreachable(&self, env: &Env) -> bool {
         let is_broken = |link: &Link| link.is_blocked() || link.has_forgotten_connections();
-        env.hosts.nodes().any(|from| env.hosts.nodes().any(|to| is_broken(&self.links[(from, to)])))
+        env.hosts
+            .node_indices()
+            .any(|from| env.hosts.node_indices().any(|to| is_broken(&self.links[(from, to)])))
     }
 
     pub(super) fn peer_host(&self, end: usize) -> usize {
@@ -137,22 +145,22 @@ impl Network {
     }
 
     /// Returns a human-readable list of a link's faults, or an empty string if there are none.
-    pub(super) fn describe_link_faults(&self, route: Route) -> String {
+    pub(super) fn describe_link_faults(&self, route: HostPair) -> String {
         self.links[route].describe_faults()
     }
 
     /// Returns a host's open connections by peer, as (peer name, connections, bytes in flight,
     /// queued messages).
-    pub(super) fn describe_connections(
+    pub(super) fn connection_stats_by_peer(
         &self,
         env: &Env,
         host: usize,
     ) -> Vec<(String, u64, u64, u64)> {
         let mut peers: BTreeMap<usize, (u64, u64, u64)> = BTreeMap::new();
-        for end in self.endpoints.iter().filter(|end| end.host == host && !end.dead) {
+        for end in self.endpoints.iter().filter(|end| end.host == host && !end.process_ended) {
             let (count, bytes, messages) = peers.entry(end.peer_host).or_default();
             *count += 1;
-            *bytes += end.in_flight;
+            *bytes += end.in_flight_bytes;
             *messages += (end.send_queue.len() + end.retransmit_queue.len()) as u64;
         }
         let named = |(peer, (count, bytes, messages)): (usize, _)| {
@@ -168,11 +176,11 @@ impl Network {
 
     #[cfg(test)]
     pub fn reads_slowly(&self, host: usize) -> bool {
-        self.readers[host].is_slow()
+        self.read_throttles[host].is_limited()
     }
 
     /// Whether a packet that is sent now reaches the destination host.
-    fn is_reachable(&self, env: &Env, route: Route) -> bool {
+    fn is_reachable(&self, env: &Env, route: HostPair) -> bool {
         env.hosts[route.1].is_powered() && !self.is_blocked(route)
     }
 
@@ -180,7 +188,7 @@ impl Network {
     /// there.
     fn can_transmit(&self, env: &Env, end: usize) -> bool {
         let e = &self.endpoints[end];
-        let open = env.hosts[e.peer_host].is_powered() && !self.link(e.route()).is_cut();
-        open && e.forgotten.is_empty()
+        let open = env.hosts[e.peer_host].is_powered() && !self.link_model(e.route()).is_cut();
+        open && e.middlebox_faults.is_empty()
     }
 }

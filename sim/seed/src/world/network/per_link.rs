@@ -8,25 +8,30 @@ use std::ops::{Index, IndexMut};
 
 /// Indexed by (from, to).
 pub(super) struct PerLink<T> {
-    hosts: usize,
+    host_count: usize,
     /// The index in `values` for each link, or 0 if the link has not been modified.
-    indices: Vec<u32>,
+    value_indices: Vec<u32>,
     /// The value shared by all unmodified links, followed by the values of the modified links.
     values: Vec<T>,
-    copy: fn(&T) -> T,
+    clone_fn: fn(&T) -> T,
 }
 
 impl<T> PerLink<T> {
     /// Creates a map in which every link has the value `initial`. `copy` clones that value.
-    pub fn new(hosts: usize, initial: T, copy: fn(&T) -> T) -> PerLink<T> {
-        PerLink { hosts, indices: vec![0; hosts * hosts], values: vec![initial], copy }
+    pub fn new(host_count: usize, initial: T, copy: fn(&T) -> T) -> PerLink<T> {
+        PerLink {
+            host_count,
+            value_indices: vec![0; host_count * host_count],
+            values: vec![initial],
+            clone_fn: copy,
+        }
     }
 }
 
 impl<T> Default for PerLink<T> {
     fn default() -> PerLink<T> {
-        let copy = |_: &T| unreachable!("the default map has no links");
-        PerLink { hosts: 0, indices: Vec::new(), values: Vec::new(), copy }
+        let clone_fn = |_: &T| unreachable!("the default map has no links");
+        PerLink { host_count: 0, value_indices: Vec::new(), values: Vec::new(), clone_fn }
     }
 }
 
@@ -35,17 +40,17 @@ impl<T> Index<(usize, usize)> for PerLink<T> {
 
     #[inline]
     fn index(&self, (from, to): (usize, usize)) -> &T {
-        &self.values[self.indices[from * self.hosts + to] as usize]
+        &self.values[self.value_indices[from * self.host_count + to] as usize]
     }
 }
 
 impl<T> IndexMut<(usize, usize)> for PerLink<T> {
     #[inline]
     fn index_mut(&mut self, (from, to): (usize, usize)) -> &mut T {
-        let slot = &mut self.indices[from * self.hosts + to];
+        let slot = &mut self.value_indices[from * self.host_count + to];
         if *slot == 0 {
             *slot = u32::try_from(self.values.len()).expect("the number of links fits in a u32");
-            self.values.push((self.copy)(&self.values[0]));
+            self.values.push((self.clone_fn)(&self.values[0]));
         }
         &mut self.values[*slot as usize]
     }

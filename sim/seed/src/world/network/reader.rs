@@ -4,50 +4,53 @@
 use host::unit::Rate;
 
 use crate::Time;
-use crate::model::overlaps::Overlaps;
+use crate::model::overlaps::ActiveFaultValues;
 use crate::model::transfer_ns;
 use crate::world::env::Env;
 use crate::world::scheduled_event::NetworkEvent;
 
 /// The read rate limit of one host's process.
 #[derive(Default)]
-pub(super) struct Reader {
+pub(super) struct ReadThrottle {
     /// The active rate limits. The lowest applies, and zero stops all reading.
-    rates: Overlaps<Rate>,
+    rate_limits: ActiveFaultValues<Rate>,
     /// When the process will have read all scheduled messages.
     busy_until: Time,
-    /// Incremented on each change of `rates`, which invalidates the scheduled reads.
-    epoch: u64,
+    /// Incremented on each change of `rate_limits`, which invalidates the scheduled reads.
+    rate_epoch: u64,
 }
 
-impl Reader {
-    pub fn is_slow(&self) -> bool {
-        !self.rates.is_empty()
+impl ReadThrottle {
+    pub fn is_limited(&self) -> bool {
+        !self.rate_limits.is_empty()
     }
 
     /// The most recent plan entry that slows this reader.
-    pub fn slowed_by(&self) -> Option<usize> {
-        self.rates.latest()
+    pub fn limiting_plan_entry(&self) -> Option<usize> {
+        self.rate_limits.latest()
     }
 
-    pub fn epoch(&self) -> u64 {
-        self.epoch
+    pub fn rate_epoch(&self) -> u64 {
+        self.rate_epoch
     }
 
     /// Sets a plan entry's rate limit, or removes it if `rate` is `None`.
     pub fn set_rate(&mut self, now: Time, plan_entry: usize, rate: Option<Rate>) {
         match rate {
-            Some(rate) => self.rates.put(plan_entry, rate),
-            None => _ = self.rates.take(plan_entry),
+            Some(rate) => self.rate_limits.put(plan_entry, rate),
+            None => _ = self.rate_limits.take(plan_entry),
         }
-        self.epoch += 1;
+        self.rate_epoch += 1;
         self.busy_until = now;
     }
 
     /// Schedules the time at which a message of `bytes` bytes becomes readable at endpoint `end`.
     pub fn schedule_read(&mut self, env: &mut Env, end: usize, bytes: u64) {
-        let Some(rate) = self.rates.all().min().filter(|rate| rate.0 > 0) else { return };
+        let Some(rate) = self.rate_limits.all().min().filter(|rate| rate.0 > 0) else { return };
         self.busy_until = self.busy_until.max(env.now()).saturating_add(transfer_ns(bytes, rate));
-        env.scheduler.schedule(self.busy_until, NetworkEvent::Readable { end, epoch: self.epoch });
+        env.scheduler.schedule(
+            self.busy_until,
+            NetworkEvent::ThrottledReadDue { endpoint: end, rate_epoch: self.rate_epoch },
+        );
     }
 }

@@ -7,25 +7,25 @@
 //!
 //! Not modelled: a receive buffer; the window is the only bound on the inbox.
 
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 use host::unit::Rate;
 use host::{Chunks, DigestWriter};
 
 use super::Network;
-use super::endpoint::report_step;
-use crate::observe::Step;
+use super::endpoint::report_delivery_step;
+use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 use crate::world::scheduler::WaitReason;
 
 /// The number of leading bytes of a message that are hashed into the digest. The indices, lengths
 /// and checksums in them cover the rest.
-const HEAD_BYTES: usize = 96;
+const DIGEST_PREFIX_BYTES: usize = 96;
 
 impl Network {
     pub(super) fn on_arrival(&mut self, env: &mut Env, end: usize, packet: Packet) {
         let now = env.now();
-        let bytes = packet.bytes();
+        let bytes = packet.payload_len();
         self.buffered_bytes -= bytes;
         env.stats.count_packet(bytes);
         env.digest.add(|buffer| {
@@ -33,23 +33,27 @@ impl Network {
             if let Packet::Message(class, body, _) = &packet {
                 buffer.extend_from_slice(class.0.as_bytes());
                 let head = body.part(0).map_or(&[][..], |head| head);
-                buffer.extend_from_slice(&head[..head.len().min(HEAD_BYTES)]);
+                buffer.extend_from_slice(&head[..head.len().min(DIGEST_PREFIX_BYTES)]);
             }
         });
-        report_step(env, &packet, Step::Arrived);
+        report_delivery_step(env, &packet, DeliveryStep::Arrived);
         let e = &mut self.endpoints[end];
-        if !e.is_intact() || e.read_closed {
-            report_step(env, &packet, Step::Lost("the receiver had closed the connection"));
+        if !e.is_alive_without_error() || e.read_closed {
+            report_delivery_step(
+                env,
+                &packet,
+                DeliveryStep::Lost("the receiver had closed the connection"),
+            );
         } else if let Packet::Message(_, _, number) = packet {
-            env.observation.push_unread(end, number);
+            env.observer.push_unread(end, number);
         }
-        if e.dead || e.is_closed() {
+        if e.process_ended || e.is_closed() {
             return self.send_reset(env, end);
         }
         if e.error.is_some() {
             // The first reset may have been lost, and an endpoint that timed out has sent none.
-            let peer = e.peer;
-            if self.endpoints[peer].is_intact() {
+            let peer = e.peer_endpoint;
+            if self.endpoints[peer].is_alive_without_error() {
                 self.send_reset(env, end);
             }
             return;
@@ -57,29 +61,29 @@ impl Network {
         match packet {
             Packet::Fin => {
                 e.eof = true;
-                if let Some(ticket) = e.receiver.take_if(|_| e.inbox.is_empty()) {
-                    env.scheduler.complete(ticket, Ok(Done::Frame(None)));
+                if let Some(ticket) = e.pending_recv.take_if(|_| e.inbox.is_empty()) {
+                    env.scheduler.complete_request(ticket, Ok(OpOutput::Frame(None)));
                 }
             }
-            Packet::Message(_, body, _) => self.receive(env, end, body, bytes),
+            Packet::Message(_, body, _) => self.on_message_arrival(env, end, body, bytes),
         }
     }
 
     /// Handles a message of `bytes` bytes that arrives at an intact endpoint.
     #[inline]
-    fn receive(&mut self, env: &mut Env, end: usize, body: Chunks, bytes: u64) {
+    fn on_message_arrival(&mut self, env: &mut Env, end: usize, body: Chunks, bytes: u64) {
         let e = &mut self.endpoints[end];
         // A connection that gets a response is not replayed.
         e.replay.take_if(|replay| !replay.scheduled);
         if e.read_closed {
             return self.open_window(env, end, bytes);
         }
-        let reader = &mut self.readers[e.host];
-        if reader.is_slow() {
-            env.faults.count_effect(reader.slowed_by());
+        let reader = &mut self.read_throttles[e.host];
+        if reader.is_limited() {
+            env.faults.count_effect(reader.limiting_plan_entry());
             reader.schedule_read(env, end, bytes);
-        } else if let Some(ticket) = e.receiver.take() {
-            env.scheduler.complete(ticket, Ok(Done::Frame(Some(body))));
+        } else if let Some(ticket) = e.pending_recv.take() {
+            env.scheduler.complete_request(ticket, Ok(OpOutput::Frame(Some(body))));
             return self.open_window(env, end, bytes);
         } else if e.inbox.is_empty() {
             e.unread_since = env.now();
@@ -91,55 +95,55 @@ impl Network {
     /// Lets the peer send `bytes` more bytes, because the node has read that many at this endpoint.
     pub(super) fn open_window(&mut self, env: &mut Env, end: usize, bytes: u64) {
         self.endpoints[end].unread_since = env.now();
-        let peer = self.endpoints[end].peer;
+        let peer = self.endpoints[end].peer_endpoint;
         let sender = &mut self.endpoints[peer];
-        sender.in_flight = sender.in_flight.saturating_sub(bytes);
-        self.flush(env, peer);
+        sender.in_flight_bytes = sender.in_flight_bytes.saturating_sub(bytes);
+        self.flush_send_queue(env, peer);
     }
 
     /// Submits a request for the next message.
     pub fn submit_recv(&mut self, env: &mut Env, host: usize, end: usize) -> Ticket {
         let e = &mut self.endpoints[end];
-        let may_read = e.readable > 0 || !self.readers[e.host].is_slow();
+        let may_read = e.readable_messages > 0 || !self.read_throttles[e.host].is_limited();
         if let Some(body) = e.inbox.pop_front_if(|_| may_read) {
-            e.readable = e.readable.saturating_sub(1);
+            e.readable_messages = e.readable_messages.saturating_sub(1);
             let bytes = body.len();
             self.buffered_bytes -= bytes;
             self.open_window(env, end, bytes);
-            return env.scheduler.completed(host, Ok(Done::Frame(Some(body))));
+            return env.scheduler.completed_request(host, Ok(OpOutput::Frame(Some(body))));
         }
         if let Some(kind) = e.error {
-            return env.scheduler.completed(host, Err(kind.into()));
+            return env.scheduler.completed_request(host, Err(kind.into()));
         }
         if e.eof && e.inbox.is_empty() {
-            return env.scheduler.completed(host, Ok(Done::Frame(None)));
+            return env.scheduler.completed_request(host, Ok(OpOutput::Frame(None)));
         }
-        *e.receiver.insert(env.scheduler.request(host, WaitReason::Recv(end)))
+        *e.pending_recv.insert(env.scheduler.open_request(host, WaitReason::Recv(end)))
     }
 
     pub(in crate::world) fn cancel_recv(&mut self, end: usize, ticket: Ticket) {
-        self.endpoints[end].receiver.take_if(|receiver| *receiver == ticket);
+        self.endpoints[end].pending_recv.take_if(|receiver| *receiver == ticket);
     }
 
     /// Lets a slow reader read the next message of this endpoint.
     pub(super) fn on_readable(&mut self, env: &mut Env, end: usize, epoch: u64) {
         let e = &mut self.endpoints[end];
-        if self.readers[e.host].epoch() == epoch && !e.dead {
-            e.readable += 1;
-            self.wake_receiver(env, end);
+        if self.read_throttles[e.host].rate_epoch() == epoch && !e.process_ended {
+            e.readable_messages += 1;
+            self.complete_pending_recv(env, end);
         }
     }
 
     /// Gives the first message of the inbox to the task that waits for it.
-    fn wake_receiver(&mut self, env: &mut Env, end: usize) {
+    fn complete_pending_recv(&mut self, env: &mut Env, end: usize) {
         let e = &mut self.endpoints[end];
-        let Some(ticket) = e.receiver else { return };
+        let Some(ticket) = e.pending_recv else { return };
         let Some(body) = e.inbox.pop_front() else { return };
-        e.receiver = None;
-        e.readable = e.readable.saturating_sub(1);
+        e.pending_recv = None;
+        e.readable_messages = e.readable_messages.saturating_sub(1);
         let bytes = body.len();
         self.buffered_bytes -= bytes;
-        env.scheduler.complete(ticket, Ok(Done::Frame(Some(body))));
+        env.scheduler.complete_request(ticket, Ok(OpOutput::Frame(Some(body))));
         self.open_window(env, end, bytes);
     }
 
@@ -152,20 +156,20 @@ impl Network {
         plan_entry: usize,
         rate: Option<Rate>,
     ) {
-        self.readers[host].set_rate(env.now(), plan_entry, rate);
+        self.read_throttles[host].set_rate(env.now(), plan_entry, rate);
         for end in 0..self.endpoints.len() {
             let e = &mut self.endpoints[end];
             if e.host != host || e.inbox.is_empty() {
                 continue;
             }
-            let reader = &mut self.readers[host];
-            if reader.is_slow() {
-                for body in e.inbox.iter().skip(e.readable) {
+            let reader = &mut self.read_throttles[host];
+            if reader.is_limited() {
+                for body in e.inbox.iter().skip(e.readable_messages) {
                     reader.schedule_read(env, end, body.len());
                 }
             } else {
-                e.readable = 0;
-                self.wake_receiver(env, end);
+                e.readable_messages = 0;
+                self.complete_pending_recv(env, end);
             }
         }
     }

@@ -12,36 +12,42 @@
 //! Not modelled: replays of data sent by the listener, and replays of replays. Source: RFC 7413
 //! section 6.3, RFC 8446 section 8.
 
-use host::Style;
-use host::arm::Close;
+use host::DeliveryMode;
+use host::arm::CloseMode;
 
 use super::Network;
-use super::endpoint::Replay;
+use super::endpoint::ConnectionReplay;
 use super::link::MessageFaultKind;
-use crate::draw::mix;
+use crate::draw::hash_pair;
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
 use crate::world::scheduled_event::NetworkEvent;
 
 /// The maximum number of messages that are replayed.
-const MESSAGES_MAX: usize = 64;
+const REPLAYED_MESSAGES_MAX: usize = 64;
 
 impl Network {
     /// Samples whether a new stream may be replayed, keyed by its link and its number.
-    pub(super) fn maybe_record_for_replay(&mut self, env: &Env, end: usize, port: Port) {
+    pub(super) fn maybe_start_replay_capture(&mut self, env: &Env, end: usize, port: Port) {
         let e = &mut self.endpoints[end];
-        let link = env.hosts.link_identity(e.route());
+        let link = env.hosts.link_rng_key(e.route());
         for fault in self.links[e.route()].message_faults().all() {
-            let MessageFaultKind::Duplicate { fraction, within_ns } = fault.kind else { continue };
-            let mut rng = env.draws.stream("frames_duplicated", mix(fault.key, link), e.number);
+            let MessageFaultKind::Duplicate { fraction, max_delay_ns } = fault.kind else {
+                continue;
+            };
+            let mut rng = env.draws.stream(
+                "frames_duplicated",
+                hash_pair(fault.rng_key, link),
+                e.connection_number,
+            );
             if rng.chance(fraction.0) {
-                let after = 1 + rng.below(within_ns.max(1));
+                let delay_ns = 1 + rng.below(max_delay_ns.max(1));
                 let messages = Vec::new();
-                let replay = Replay {
+                let replay = ConnectionReplay {
                     port,
                     messages,
                     plan_entry: fault.plan_entry,
-                    after,
+                    delay_ns,
                     scheduled: false,
                 };
                 e.replay = Some(Box::new(replay));
@@ -50,23 +56,23 @@ impl Network {
         }
     }
 
-    pub(super) fn record_for_replay(&mut self, end: usize, packet: &Packet) {
+    pub(super) fn capture_for_replay(&mut self, end: usize, packet: &Packet) {
         if let (Some(replay), Packet::Message(class, body, _)) =
             (&mut self.endpoints[end].replay, packet)
-            && replay.messages.len() < MESSAGES_MAX
+            && replay.messages.len() < REPLAYED_MESSAGES_MAX
         {
             replay.messages.push((*class, body.clone()));
         }
     }
 
     /// Schedules the replay, if any, of a connection that has ended at this endpoint.
-    pub(super) fn schedule_replay(&mut self, env: &mut Env, end: usize) {
-        if let Some(replay) = &mut self.endpoints[end].replay
+    pub(super) fn schedule_replay(&mut self, env: &mut Env, endpoint: usize) {
+        if let Some(replay) = &mut self.endpoints[endpoint].replay
             && !std::mem::replace(&mut replay.scheduled, true)
         {
             env.scheduler.schedule_in(
-                replay.after,
-                NetworkEvent::Replay { end, plan_entry: replay.plan_entry },
+                replay.delay_ns,
+                NetworkEvent::ReplayConnection { endpoint, plan_entry: replay.plan_entry },
             );
         }
     }
@@ -81,14 +87,14 @@ impl Network {
         if replay.messages.is_empty() || !is_active || !can_connect {
             return;
         }
-        env.note("ghost", end as u64, replay.messages.len() as u64);
+        env.add_to_digest("ghost", end as u64, replay.messages.len() as u64);
         env.faults.add_effects(plan_entry, replay.messages.len() as u64);
-        let copy = self.establish(env, route, replay.port, Style::Stream);
+        let copy = self.establish_connection(env, route, replay.port, DeliveryMode::Stream);
         self.endpoints[copy].read_closed = true;
         for (class, body) in replay.messages {
-            let packet = self.endpoints[copy].packet(env, class, body);
+            let packet = self.endpoints[copy].build_packet(env, class, body);
             self.send_on_stream(env, copy, packet);
         }
-        self.close(env, copy, Close::Half);
+        self.close_endpoint(env, copy, CloseMode::Half);
     }
 }

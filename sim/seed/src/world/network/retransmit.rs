@@ -13,8 +13,8 @@ use std::time::Duration;
 use host::unit::nanos;
 
 use super::Network;
-use super::endpoint::report_step;
-use crate::observe::Step;
+use super::endpoint::report_delivery_step;
+use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 use crate::world::scheduled_event::NetworkEvent;
@@ -25,22 +25,27 @@ impl Network {
     }
 
     /// Queues a packet that would be lost in every retransmission, and schedules the timeout.
-    pub(super) fn retransmit_until_timeout(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        report_step(env, &packet, Step::Held);
-        self.buffered_bytes += packet.bytes();
-        let e = &mut self.endpoints[end];
+    pub(super) fn retransmit_until_timeout(
+        &mut self,
+        env: &mut Env,
+        endpoint: usize,
+        packet: Packet,
+    ) {
+        report_delivery_step(env, &packet, DeliveryStep::Held);
+        self.buffered_bytes += packet.payload_len();
+        let e = &mut self.endpoints[endpoint];
         e.retransmit_queue.push_back(packet);
         e.retransmitting_since = env.now();
-        let at = env.now().saturating_add(e.timeout_ns(env));
-        env.scheduler.schedule(at, NetworkEvent::Retransmit { end });
+        let at = env.now().saturating_add(e.retransmit_give_up_ns(env));
+        env.scheduler.schedule(at, NetworkEvent::Retransmit { endpoint });
     }
 
     /// Queues a packet that was dropped, or that follows a dropped packet.
     pub(super) fn retransmit_later(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        report_step(env, &packet, Step::Held);
-        self.buffered_bytes += packet.bytes();
+        report_delivery_step(env, &packet, DeliveryStep::Held);
+        self.buffered_bytes += packet.payload_len();
         let e = &mut self.endpoints[end];
-        self.links[e.route()].count_blocked(env, e.forgotten.latest());
+        self.links[e.route()].count_blocked_packet(env, e.middlebox_faults.latest());
         e.retransmit_queue.push_back(packet);
         if e.retransmit_queue.len() == 1 {
             e.retransmitting_since = env.now();
@@ -50,40 +55,40 @@ impl Network {
     }
 
     /// Schedules the next attempt, or the timeout if that comes first.
-    fn arm_retransmit_timer(&self, env: &mut Env, end: usize) {
-        let e = &self.endpoints[end];
+    fn arm_retransmit_timer(&self, env: &mut Env, endpoint: usize) {
+        let e = &self.endpoints[endpoint];
         let next =
-            env.now().saturating_add(self.link(e.route()).law.retry_delay(e.retransmissions));
-        let deadline = e.retransmitting_since.saturating_add(e.timeout_ns(env));
-        env.scheduler.schedule(next.min(deadline), NetworkEvent::Retransmit { end });
+            env.now().saturating_add(self.link_model(e.route()).law.retry_delay(e.retransmissions));
+        let deadline = e.retransmitting_since.saturating_add(e.retransmit_give_up_ns(env));
+        env.scheduler.schedule(next.min(deadline), NetworkEvent::Retransmit { endpoint });
     }
 
     pub(super) fn on_retransmit_timer(&mut self, env: &mut Env, end: usize) {
         let e = &mut self.endpoints[end];
-        if e.retransmit_queue.is_empty() || e.dead {
+        if e.retransmit_queue.is_empty() || e.process_ended {
             return;
         }
-        if env.now() - e.retransmitting_since >= e.timeout_ns(env) {
-            return self.fail(env, end, ErrorKind::TimedOut);
+        if env.now() - e.retransmitting_since >= e.retransmit_give_up_ns(env) {
+            return self.fail_endpoint(env, end, ErrorKind::TimedOut);
         }
         e.retransmissions += 1;
         if !self.can_transmit(env, end) {
             return self.arm_retransmit_timer(env, end);
         }
         for packet in std::mem::take(&mut self.endpoints[end].retransmit_queue) {
-            self.buffered_bytes -= packet.bytes();
+            self.buffered_bytes -= packet.payload_len();
             self.transmit_in_order(env, end, packet);
         }
     }
 
     /// If a user timeout is set, schedules a check after that time of whether the peer is reading.
     /// Called when a send blocks on the window.
-    pub(super) fn arm_window_probe(&mut self, env: &mut Env, end: usize) {
-        let e = &mut self.endpoints[end];
+    pub(super) fn arm_window_probe(&mut self, env: &mut Env, endpoint: usize) {
+        let e = &mut self.endpoints[endpoint];
         if let Some(timeout) = e.user_timeout.filter(|_| !e.probing_window) {
             e.probing_window = true;
             let at = env.now().saturating_add(timeout);
-            env.scheduler.schedule(at, NetworkEvent::WindowProbe { end });
+            env.scheduler.schedule(at, NetworkEvent::WindowProbe { endpoint });
         }
     }
 
@@ -92,10 +97,10 @@ impl Network {
         let e = &mut self.endpoints[end];
         e.probing_window = false;
         let Some(timeout) = e.user_timeout.filter(|_| !e.send_queue.is_empty()) else { return };
-        let peer = &self.endpoints[self.endpoints[end].peer];
+        let peer = &self.endpoints[self.endpoints[end].peer_endpoint];
         if peer.inbox.is_empty() || env.now() - peer.unread_since < timeout {
             return self.arm_window_probe(env, end);
         }
-        self.fail(env, end, ErrorKind::TimedOut);
+        self.fail_endpoint(env, end, ErrorKind::TimedOut);
     }
 }

@@ -8,72 +8,72 @@ use crate::Time;
 use crate::world::scheduled_event::ScheduledEvent;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Key {
-    at: Time,
+struct EventKey {
+    due_at: Time,
     /// The insertion sequence number. The top bit is set for the start of a planned fault.
-    order: u64,
+    tie_breaker: u64,
     slot: usize,
 }
 
-impl Ord for Key {
-    fn cmp(&self, other: &Key) -> Ordering {
-        let packed = |key: &Key| u128::from(key.at) << 64 | u128::from(key.order);
+impl Ord for EventKey {
+    fn cmp(&self, other: &EventKey) -> Ordering {
+        let packed = |key: &EventKey| u128::from(key.due_at) << 64 | u128::from(key.tie_breaker);
         packed(self).cmp(&packed(other))
     }
 }
 
-impl PartialOrd for Key {
-    fn partial_cmp(&self, other: &Key) -> Option<Ordering> {
+impl PartialOrd for EventKey {
+    fn partial_cmp(&self, other: &EventKey) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 #[derive(Default)]
 pub(super) struct EventQueue {
-    keys: BinaryHeap<Reverse<Key>>,
+    keys: BinaryHeap<Reverse<EventKey>>,
     slots: Vec<Option<ScheduledEvent>>,
-    free: Vec<usize>,
-    scheduled: u64,
+    free_slots: Vec<usize>,
+    push_count: u64,
     /// The number of events that are not bookkeeping.
-    foreground: usize,
+    foreground_count: usize,
 }
 
 impl EventQueue {
-    pub fn push(&mut self, at: Time, event: ScheduledEvent) {
-        self.scheduled += 1;
-        self.foreground += usize::from(!event.is_bookkeeping());
-        let order = u64::from(event.is_fire()) << 63 | self.scheduled;
-        let slot = self.free.pop().unwrap_or_else(|| {
+    pub fn push(&mut self, due_at: Time, event: ScheduledEvent) {
+        self.push_count += 1;
+        self.foreground_count += usize::from(!event.is_bookkeeping());
+        let tie_breaker = u64::from(event.is_fault_begin()) << 63 | self.push_count;
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() - 1
         });
         self.slots[slot] = Some(event);
-        self.keys.push(Reverse(Key { at, order, slot }));
+        self.keys.push(Reverse(EventKey { due_at, tie_breaker, slot }));
     }
 
-    pub fn next(&self) -> Option<Time> {
-        self.keys.peek().map(|key| key.0.at)
+    pub fn peek_time(&self) -> Option<Time> {
+        self.keys.peek().map(|key| key.0.due_at)
     }
 
     pub fn pop(&mut self) -> Option<(Time, ScheduledEvent)> {
-        let Reverse(Key { at, slot, .. }) = self.keys.pop()?;
+        let Reverse(EventKey { due_at, slot, .. }) = self.keys.pop()?;
         let event = self.slots[slot].take()?;
-        self.free.push(slot);
-        self.foreground -= usize::from(!event.is_bookkeeping());
-        Some((at, event))
+        self.free_slots.push(slot);
+        self.foreground_count -= usize::from(!event.is_bookkeeping());
+        Some((due_at, event))
     }
 
     /// Drops the events that match, which must all be bookkeeping.
     pub fn drop_bookkeeping(&mut self, predicate: impl Fn(&ScheduledEvent) -> bool) {
         self.keys.retain(|Reverse(key)| {
             let removed = self.slots[key.slot].take_if(|event| predicate(event)).is_some();
-            self.free.extend(removed.then_some(key.slot));
+            self.free_slots.extend(removed.then_some(key.slot));
             !removed
         });
     }
 
     pub fn has_only_bookkeeping(&self) -> bool {
-        self.foreground == 0
+        self.foreground_count == 0
     }
 }
 
@@ -93,20 +93,20 @@ mod tests {
             let mut queue = EventQueue::default();
             let mut expected = Vec::new();
             for (index, (at, fires)) in events.into_iter().enumerate() {
-                let fire = EngineEvent::Fire { plan_entry: index, trigger_host: None };
-                queue.push(at, if fires { fire.into() } else { ScheduledEvent::Cores(index) });
+                let fire = EngineEvent::FaultBegin { plan_entry: index, trigger_host: None };
+                queue.push(at, if fires { fire.into() } else { ScheduledEvent::CoresDue(index) });
                 expected.extend((!(fires && dropped)).then_some((at, fires, index)));
             }
             queue.drop_bookkeeping(|event| dropped && event.is_fault_event());
             expected.sort();
             let describe = |(at, event)| match event {
-                ScheduledEvent::Engine(EngineEvent::Fire { plan_entry: index, .. }) => (at, true, index),
-                ScheduledEvent::Cores(index) => (at, false, index),
+                ScheduledEvent::Engine(EngineEvent::FaultBegin { plan_entry: index, .. }) => (at, true, index),
+                ScheduledEvent::CoresDue(index) => (at, false, index),
                 other => panic!("{other:?}"),
             };
             let popped: Vec<_> = std::iter::from_fn(|| queue.pop()).map(describe).collect();
             prop_assert_eq!(popped, expected);
-            prop_assert_eq!((queue.foreground, queue.free.len()), (0, queue.slots.len()));
+            prop_assert_eq!((queue.foreground_count, queue.free_slots.len()), (0, queue.slots.len()));
         }
     }
 }

@@ -13,24 +13,24 @@ use std::io;
 use std::task::{Poll, Waker};
 
 use host::Mono;
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 
 use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{READY, RunQueue, Runner};
+use crate::ready::{RUN_QUEUE, RunQueue, RunnerId};
 use event_queue::EventQueue;
-use requests::Requests;
+use requests::RequestTable;
 pub(crate) use requests::{FreedRequest, PendingRequest, WaitReason};
-pub(crate) use task::{Body, Task};
+pub(crate) use task::{Task, TaskFuture};
 
 /// The tasks of one host.
 #[derive(Clone, Default)]
 struct HostTasks {
     /// The ids of the tasks that have not ended.
-    alive: BTreeSet<u64>,
+    live_ids: BTreeSet<u64>,
     /// The number of tasks spawned, over all boots.
-    spawned: u64,
+    spawn_count: u64,
 }
 
 /// Time, events, requests and tasks.
@@ -40,28 +40,28 @@ pub(crate) struct Scheduler {
     /// Set between executor steps while madsim tasks may run, because madsim then advances the
     /// time.
     madsim_clock: Option<MadsimClock>,
-    queue: EventQueue,
+    event_queue: EventQueue,
     /// The engine's wake-up times, in descending order.
-    alarms: Vec<Time>,
+    engine_alarms: Vec<Time>,
     /// An event scheduled before this time needs a new alarm. No alarm is needed before the
     /// engine's first step.
-    armed_at: Time,
-    requests: Requests,
+    armed_for: Time,
+    requests: RequestTable,
     /// Indexed by task id.
     tasks: Vec<Task>,
-    hosts: Vec<HostTasks>,
+    host_tasks: Vec<HostTasks>,
     /// The task that is being polled.
-    current: Option<u64>,
+    current_task: Option<u64>,
     /// The address of the current task's waker, or 0 between polls.
-    current_waker: usize,
+    current_waker_addr: usize,
     /// The futures of ended tasks. Their `Drop` is node code, so it must not run while the world is borrowed.
-    discarded: Vec<Body>,
+    discarded_futures: Vec<TaskFuture>,
 }
 
 /// Time and events.
 impl Scheduler {
     pub(super) fn new(hosts: usize) -> Scheduler {
-        Scheduler { hosts: vec![HostTasks::default(); hosts], ..Scheduler::default() }
+        Scheduler { host_tasks: vec![HostTasks::default(); hosts], ..Scheduler::default() }
     }
 
     #[inline]
@@ -71,9 +71,9 @@ impl Scheduler {
 
     #[inline]
     pub fn schedule(&mut self, at: Time, event: impl Into<ScheduledEvent>) {
-        self.queue.push(at, event.into());
-        if at < self.armed_at {
-            self.arm_engine(at);
+        self.event_queue.push(at, event.into());
+        if at < self.armed_for {
+            self.arm_engine_alarm(at);
         }
     }
 
@@ -84,41 +84,41 @@ impl Scheduler {
 
     /// Makes the engine check now whether the run should enter another phase or end.
     pub fn wake_engine(&mut self) {
-        self.schedule(self.now, EngineEvent::Phase);
+        self.schedule(self.now, EngineEvent::AdvancePhase);
     }
 
-    fn arm_engine(&mut self, at: Time) {
-        self.armed_at = at;
+    fn arm_engine_alarm(&mut self, at: Time) {
+        self.armed_for = at;
         if at <= self.now {
-            return Runner::ENGINE.wake();
+            return RunnerId::ENGINE.wake();
         }
-        let later = self.alarms.iter().rposition(|alarm| *alarm >= at);
-        if later.is_none_or(|later| self.alarms[later] != at) {
-            self.alarms.insert(later.map_or(0, |later| later + 1), at);
+        let later = self.engine_alarms.iter().rposition(|alarm| *alarm >= at);
+        if later.is_none_or(|later| self.engine_alarms[later] != at) {
+            self.engine_alarms.insert(later.map_or(0, |later| later + 1), at);
         }
     }
 
     /// Lets events wake the engine from now on. Called at the start of the engine's first step.
     pub fn enable_alarms(&mut self) {
-        self.armed_at = Time::MAX;
+        self.armed_for = Time::MAX;
     }
 
     /// The engine's next wake-up time.
     pub fn next_alarm(&self) -> Option<Time> {
-        self.alarms.last().copied()
+        self.engine_alarms.last().copied()
     }
 
     /// Advances the time. The time never changes during an executor step.
     pub fn advance_to(&mut self, now: Time) {
         self.now = now;
-        while self.alarms.pop_if(|alarm| *alarm <= now).is_some() {
-            Runner::ENGINE.wake();
+        while self.engine_alarms.pop_if(|alarm| *alarm <= now).is_some() {
+            RunnerId::ENGINE.wake();
         }
     }
 
     /// Makes the time follow madsim's clock, or stops following it if `clock` is `None`. Returns
     /// the previous clock.
-    pub fn follow_madsim(&mut self, clock: Option<MadsimClock>) -> Option<MadsimClock> {
+    pub fn replace_madsim_clock(&mut self, clock: Option<MadsimClock>) -> Option<MadsimClock> {
         std::mem::replace(&mut self.madsim_clock, clock)
     }
 
@@ -127,62 +127,62 @@ impl Scheduler {
     #[inline]
     pub fn sync_with_madsim(&mut self) {
         if self.madsim_clock.is_some() {
-            self.catch_up();
+            self.catch_up_with_madsim();
         }
     }
 
     #[cold]
-    fn catch_up(&mut self) {
+    fn catch_up_with_madsim(&mut self) {
         let now = self.madsim_clock.as_ref().map_or(0, MadsimClock::now);
         self.advance_to(now.max(self.now));
-        READY.with_borrow_mut(RunQueue::wake_executor);
+        RUN_QUEUE.with_borrow_mut(RunQueue::wake_executor);
     }
 
     /// Removes and returns the next due event, with its scheduled time. If no event is due, arms
     /// the engine's alarm.
-    pub fn pop_due(&mut self) -> Option<(Time, ScheduledEvent)> {
-        match self.queue.next() {
-            Some(at) if at <= self.now => return self.queue.pop(),
-            Some(at) => self.arm_engine(at),
-            None => self.armed_at = Time::MAX,
+    pub fn pop_due_event(&mut self) -> Option<(Time, ScheduledEvent)> {
+        match self.event_queue.peek_time() {
+            Some(at) if at <= self.now => return self.event_queue.pop(),
+            Some(at) => self.arm_engine_alarm(at),
+            None => self.armed_for = Time::MAX,
         }
         None
     }
 
     /// Drops all scheduled events of planned faults.
-    pub fn drop_plan(&mut self) {
-        self.queue.drop_bookkeeping(ScheduledEvent::is_fault_event);
+    pub fn drop_fault_events(&mut self) {
+        self.event_queue.drop_bookkeeping(ScheduledEvent::is_fault_event);
     }
 
     /// Drops the planned faults that have not begun.
     pub fn drop_unstarted_faults(&mut self) {
-        self.queue.drop_bookkeeping(ScheduledEvent::is_fire);
+        self.event_queue.drop_bookkeeping(ScheduledEvent::is_fault_begin);
     }
 
     /// Whether only the simulator's own bookkeeping events are scheduled.
     pub fn is_idle(&self) -> bool {
-        self.queue.has_only_bookkeeping()
+        self.event_queue.has_only_bookkeeping()
     }
 }
 
 /// Requests.
 impl Scheduler {
     /// Creates a pending request for the current task.
-    pub fn request(&mut self, host: usize, reason: WaitReason) -> Ticket {
-        self.requests.open(host, self.current.unwrap_or(u64::MAX), reason)
+    pub fn open_request(&mut self, host: usize, reason: WaitReason) -> Ticket {
+        self.requests.open(host, self.current_task.unwrap_or(u64::MAX), reason)
     }
 
     /// Creates a request that is already complete.
-    pub fn completed(&mut self, host: usize, outcome: io::Result<Done>) -> Ticket {
-        self.requests.open_completed(host, self.current.unwrap_or(u64::MAX), outcome)
+    pub fn completed_request(&mut self, host: usize, outcome: io::Result<OpOutput>) -> Ticket {
+        self.requests.open_completed(host, self.current_task.unwrap_or(u64::MAX), outcome)
     }
 
-    pub fn is_waiting(&self, ticket: Ticket) -> bool {
-        self.requests.waiting(ticket).is_some()
+    pub fn is_pending(&self, ticket: Ticket) -> bool {
+        self.requests.get_pending(ticket).is_some()
     }
 
     /// Completes a request and wakes its task. Does nothing if the request is no longer pending.
-    pub fn complete(&mut self, ticket: Ticket, outcome: io::Result<Done>) {
+    pub fn complete_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
         if let Some(id) = self.requests.complete(ticket, outcome)
             && let Some(task) = self.tasks.get_mut(id as usize)
         {
@@ -191,23 +191,27 @@ impl Scheduler {
     }
 
     /// Schedules the completion of a new request after `ns`.
-    pub(super) fn complete_in(&mut self, ns: Time, ticket: Ticket, done: Done) {
+    pub(super) fn complete_in(&mut self, ns: Time, ticket: Ticket, done: OpOutput) {
         self.requests.store_outcome(ticket, done);
-        self.schedule_in(ns, ScheduledEvent::Complete(ticket));
+        self.schedule_in(ns, ScheduledEvent::CompleteRequest(ticket));
     }
 
     /// Completes a request whose delay from [`Scheduler::complete_in`] has elapsed.
     pub(super) fn complete_scheduled(&mut self, ticket: Ticket) {
         if let Some(done) = self.requests.take_stored_outcome(ticket) {
-            self.complete(ticket, Ok(done));
+            self.complete_request(ticket, Ok(done));
         }
     }
 
     /// Takes the outcome of a request, or registers `waker` if it is pending. The caller must free
     /// a completed request.
     #[inline]
-    pub(super) fn poll_request(&mut self, ticket: Ticket, waker: &Waker) -> Poll<io::Result<Done>> {
-        let task = self.current.filter(|_| waker.data().addr() == self.current_waker);
+    pub(super) fn poll_request(
+        &mut self,
+        ticket: Ticket,
+        waker: &Waker,
+    ) -> Poll<io::Result<OpOutput>> {
+        let task = self.current_task.filter(|_| waker.data().addr() == self.current_waker_addr);
         self.requests.poll(ticket, task, waker)
     }
 
@@ -217,8 +221,8 @@ impl Scheduler {
     }
 
     /// The host and the deadline of a pending sleep.
-    pub(super) fn sleeper(&self, ticket: Ticket) -> Option<(usize, Mono)> {
-        match self.requests.waiting(ticket)? {
+    pub(super) fn pending_sleep(&self, ticket: Ticket) -> Option<(usize, Mono)> {
+        match self.requests.get_pending(ticket)? {
             PendingRequest { host, reason: WaitReason::Sleep(until), .. } => Some((host, until)),
             _ => None,
         }
@@ -228,9 +232,10 @@ impl Scheduler {
     /// deadline. Returns the number of sleeps.
     pub(super) fn reschedule_sleeps(&mut self, host: usize, expiry: impl Fn(Mono) -> Time) -> u64 {
         let mut sleeps = 0;
-        for index in 0..self.requests.slots() {
+        for index in 0..self.requests.slot_count() {
             let ticket = self.requests.ticket_at(index);
-            if let Some((_, until)) = self.sleeper(ticket).filter(|(owner, _)| *owner == host) {
+            if let Some((_, until)) = self.pending_sleep(ticket).filter(|(owner, _)| *owner == host)
+            {
                 self.schedule(expiry(until).max(self.now), ScheduledEvent::Timer(ticket));
                 sleeps += 1;
             }
@@ -239,10 +244,10 @@ impl Scheduler {
     }
 
     /// All pending requests that a task is waiting for.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = PendingRequest> {
-        let tickets = (0..self.requests.slots()).map(|index| self.requests.ticket_at(index));
-        let all = tickets.filter_map(|ticket| self.requests.waiting(ticket));
-        all.filter(|request| !matches!(request.reason, WaitReason::Block(_)))
+    pub(super) fn pending_requests(&self) -> impl Iterator<Item = PendingRequest> {
+        let tickets = (0..self.requests.slot_count()).map(|index| self.requests.ticket_at(index));
+        let all = tickets.filter_map(|ticket| self.requests.get_pending(ticket));
+        all.filter(|request| !matches!(request.reason, WaitReason::BlockedThread(_)))
     }
 }
 
@@ -264,18 +269,18 @@ impl Scheduler {
     }
 
     /// The task that is being polled.
-    pub fn current(&self) -> Option<u64> {
-        self.current
+    pub fn current_task(&self) -> Option<u64> {
+        self.current_task
     }
 
     /// The ids of the host's tasks that have not ended, in ascending order.
-    pub fn tasks_of(&self, host: usize) -> impl ExactSizeIterator<Item = u64> {
-        self.hosts[host].alive.iter().copied()
+    pub fn live_tasks_of(&self, host: usize) -> impl ExactSizeIterator<Item = u64> {
+        self.host_tasks[host].live_ids.iter().copied()
     }
 
     /// How many tasks the host has spawned, over all its boots.
-    pub fn spawned(&self, host: usize) -> u64 {
-        self.hosts[host].spawned
+    pub fn spawn_count(&self, host: usize) -> u64 {
+        self.host_tasks[host].spawn_count
     }
 
     /// Adds a ready task to the thread with the given id and name. Returns the task's id.
@@ -284,37 +289,37 @@ impl Scheduler {
         host: usize,
         thread: (u32, &'static str),
         name: &'static str,
-        body: impl FnOnce(Runner) -> Body,
+        body: impl FnOnce(RunnerId) -> TaskFuture,
     ) -> u64 {
         let id = self.tasks.len() as u64;
-        READY.with_borrow_mut(|ready| ready.add_task(Runner::for_task(id)));
-        self.tasks.push(Task::new(host, thread, name, body(Runner::for_task(id))));
-        self.hosts[host].alive.insert(id);
-        self.hosts[host].spawned += 1;
+        RUN_QUEUE.with_borrow_mut(|ready| ready.add_task(RunnerId::for_task(id)));
+        self.tasks.push(Task::new(host, thread, name, body(RunnerId::for_task(id))));
+        self.host_tasks[host].live_ids.insert(id);
+        self.host_tasks[host].spawn_count += 1;
         id
     }
 
     /// Makes the task the current one, and lends out its future.
     #[inline]
-    pub fn begin_poll(&mut self, id: u64) -> Body {
-        let body = self.task_mut(id).take_body().expect("a live task has a future");
-        self.current = Some(id);
-        self.current_waker = body.waker.data().addr();
+    pub fn begin_poll(&mut self, id: u64) -> TaskFuture {
+        let body = self.task_mut(id).take_future().expect("a live task has a future");
+        self.current_task = Some(id);
+        self.current_waker_addr = body.waker.data().addr();
         body
     }
 
     #[inline]
     pub fn end_poll(&mut self) {
-        self.current = None;
-        self.current_waker = 0;
+        self.current_task = None;
+        self.current_waker_addr = 0;
     }
 
     /// Submits a request that completes when the task ends.
     pub fn submit_join(&mut self, host: usize, id: u64) -> Ticket {
         if self.tasks.get(id as usize).is_none_or(Task::is_done) {
-            return self.completed(host, Ok(Done::Unit));
+            return self.completed_request(host, Ok(OpOutput::Unit));
         }
-        let ticket = self.request(host, WaitReason::Join(id));
+        let ticket = self.open_request(host, WaitReason::Join(id));
         self.task_mut(id).add_joiner(ticket);
         ticket
     }
@@ -322,47 +327,47 @@ impl Scheduler {
     /// Marks a task as ended, and wakes the tasks that are joining it.
     pub(super) fn finish_task(&mut self, id: u64) {
         for ticket in self.task_mut(id).finish() {
-            self.complete(ticket, Ok(Done::Unit));
+            self.complete_request(ticket, Ok(OpOutput::Unit));
         }
         let host = self.task(id).host();
-        self.hosts[host].alive.remove(&id);
+        self.host_tasks[host].live_ids.remove(&id);
     }
 
-    /// Moves the future of a cancelled task to `discarded`, and wakes the task one last time. If
+    /// Moves the future of a cancelled task to `discarded_futures`, and wakes the task one last time. If
     /// the task is being polled, its future is dropped at that last wake-up instead.
     pub(super) fn discard_task(&mut self, id: u64) {
-        self.discarded.extend(self.tasks[id as usize].take_body());
-        Runner::for_task(id).wake();
+        self.discarded_futures.extend(self.tasks[id as usize].take_future());
+        RunnerId::for_task(id).wake();
     }
 
-    pub fn has_discarded(&self) -> bool {
-        !self.discarded.is_empty()
+    pub fn has_discarded_futures(&self) -> bool {
+        !self.discarded_futures.is_empty()
     }
 
     /// The futures of ended tasks, to be dropped once the world is no longer borrowed.
-    pub fn take_discarded(&mut self) -> Vec<Body> {
-        std::mem::take(&mut self.discarded)
+    pub fn take_discarded_futures(&mut self) -> Vec<TaskFuture> {
+        std::mem::take(&mut self.discarded_futures)
     }
 
     /// Takes the futures of all tasks, one by one, after the run.
-    pub fn drain_bodies(&mut self) -> impl Iterator<Item = Body> {
-        self.tasks.iter_mut().filter_map(Task::take_body)
+    pub fn drain_futures(&mut self) -> impl Iterator<Item = TaskFuture> {
+        self.tasks.iter_mut().filter_map(Task::take_future)
     }
 
     /// Ends all tasks and requests of a host. Returns the number of tasks.
-    pub(super) fn end_process(&mut self, host: usize) -> u64 {
-        let ids = std::mem::take(&mut self.hosts[host].alive);
+    pub(super) fn end_host_tasks(&mut self, host: usize) -> u64 {
+        let ids = std::mem::take(&mut self.host_tasks[host].live_ids);
         for id in &ids {
             self.task_mut(*id).finish();
             self.discard_task(*id);
         }
-        self.requests.free_all_of(host);
+        self.requests.free_all_of_host(host);
         ids.len() as u64
     }
 
     /// Cancels the pending panics that `plan_entry` has injected into the host's tasks.
     pub fn cancel_injected_panics(&mut self, host: usize, plan_entry: usize) {
-        for id in &self.hosts[host].alive {
+        for id in &self.host_tasks[host].live_ids {
             self.tasks[*id as usize].cancel_injected_panic(plan_entry);
         }
     }

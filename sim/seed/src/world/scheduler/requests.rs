@@ -6,9 +6,9 @@ use std::io;
 use std::task::{Poll, Waker};
 
 use host::Mono;
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 
-use crate::ready::Runner;
+use crate::ready::RunnerId;
 
 /// The reason why a request is pending. Deadlock reports include it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,12 +20,12 @@ pub(crate) enum WaitReason {
     Send(usize),
     Recv(usize),
     /// Holds a thread while its work runs on a core.
-    Hold(u32),
+    CpuWork(u32),
     /// Holds a thread while its task waits for something else.
-    Block(u32),
-    Stop,
+    BlockedThread(u32),
+    StopRequest,
     Join(u64),
-    Collection,
+    GarbageCollection,
 }
 
 /// A request that has not completed.
@@ -41,84 +41,96 @@ pub(crate) struct FreedRequest {
     pub host: usize,
     pub task: u64,
     /// `None` if the request had completed.
-    pub reason: Option<WaitReason>,
+    pub wait_reason: Option<WaitReason>,
     /// The thread that the request held.
     pub held_thread: Option<u32>,
 }
 
 #[derive(Default)]
-enum State {
+enum RequestState {
     #[default]
     Free,
-    Waiting(WaitReason),
-    Done(io::Result<Done>),
+    Pending(WaitReason),
+    Done(io::Result<OpOutput>),
 }
 
 /// The task or waker to wake on completion. Nearly always this is the task that polled, which
 /// avoids cloning a waker.
-enum Waiter {
+enum RequestWaiter {
     Task(u64),
-    Other(Waker),
+    Waker(Waker),
 }
 
 #[derive(Default)]
-struct Slot {
+struct RequestSlot {
     generation: u32,
     host: usize,
     task: u64,
-    waiter: Option<Waiter>,
+    waiter: Option<RequestWaiter>,
     /// The outcome, while the completion is scheduled.
-    stored: Option<Done>,
-    state: State,
+    scheduled_outcome: Option<OpOutput>,
+    state: RequestState,
     /// The thread that is held until the slot is freed.
     held_thread: Option<u32>,
 }
 
-impl Slot {
+impl RequestSlot {
     #[inline]
     fn free(&mut self) -> FreedRequest {
         self.generation = self.generation.wrapping_add(1);
         self.waiter = None;
-        self.stored = None;
-        let reason = if let State::Waiting(reason) = self.state { Some(reason) } else { None };
-        self.state = State::Free;
+        self.scheduled_outcome = None;
+        let wait_reason =
+            if let RequestState::Pending(reason) = self.state { Some(reason) } else { None };
+        self.state = RequestState::Free;
         FreedRequest {
             host: self.host,
             task: self.task,
-            reason,
+            wait_reason,
             held_thread: self.held_thread.take(),
         }
     }
 }
 
-fn index_of(ticket: Ticket) -> usize {
+fn slot_index(ticket: Ticket) -> usize {
     (ticket & 0xffff_ffff) as usize
 }
 
 /// The requests of all hosts.
 #[derive(Default)]
-pub(super) struct Requests {
-    slots: Vec<Slot>,
-    free: Vec<usize>,
+pub(super) struct RequestTable {
+    slots: Vec<RequestSlot>,
+    free_slots: Vec<usize>,
 }
 
-impl Requests {
+impl RequestTable {
     pub fn open(&mut self, host: usize, task: u64, reason: WaitReason) -> Ticket {
         let held_thread = match reason {
-            WaitReason::Hold(thread) | WaitReason::Block(thread) => Some(thread),
+            WaitReason::CpuWork(thread) | WaitReason::BlockedThread(thread) => Some(thread),
             _ => None,
         };
-        self.insert(host, task, State::Waiting(reason), held_thread)
+        self.insert(host, task, RequestState::Pending(reason), held_thread)
     }
 
-    pub fn open_completed(&mut self, host: usize, task: u64, outcome: io::Result<Done>) -> Ticket {
-        self.insert(host, task, State::Done(outcome), None)
+    pub fn open_completed(
+        &mut self,
+        host: usize,
+        task: u64,
+        outcome: io::Result<OpOutput>,
+    ) -> Ticket {
+        self.insert(host, task, RequestState::Done(outcome), None)
     }
 
     #[inline]
-    fn insert(&mut self, host: usize, task: u64, state: State, held_thread: Option<u32>) -> Ticket {
-        let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot::default());
+    fn insert(
+        &mut self,
+        host: usize,
+        task: u64,
+        state: RequestState,
+        held_thread: Option<u32>,
+    ) -> Ticket {
+        let index = self.free_slots.pop().unwrap_or_else(|| {
+            self.slots.push(RequestSlot::default());
             self.slots.len() - 1
         });
         let slot = &mut self.slots[index];
@@ -130,7 +142,7 @@ impl Requests {
     }
 
     /// The number of slots, free or not.
-    pub fn slots(&self) -> usize {
+    pub fn slot_count(&self) -> usize {
         self.slots.len()
     }
 
@@ -138,15 +150,15 @@ impl Requests {
         u64::from(self.slots[index].generation) << 32 | index as u64
     }
 
-    fn slot_mut(&mut self, ticket: Ticket) -> Option<&mut Slot> {
-        let slot = self.slots.get_mut(index_of(ticket))?;
+    fn slot_mut(&mut self, ticket: Ticket) -> Option<&mut RequestSlot> {
+        let slot = self.slots.get_mut(slot_index(ticket))?;
         (u64::from(slot.generation) == ticket >> 32).then_some(slot)
     }
 
-    pub fn waiting(&self, ticket: Ticket) -> Option<PendingRequest> {
-        let slot = self.slots.get(index_of(ticket))?;
+    pub fn get_pending(&self, ticket: Ticket) -> Option<PendingRequest> {
+        let slot = self.slots.get(slot_index(ticket))?;
         match slot.state {
-            State::Waiting(reason) if u64::from(slot.generation) == ticket >> 32 => {
+            RequestState::Pending(reason) if u64::from(slot.generation) == ticket >> 32 => {
                 Some(PendingRequest { host: slot.host, task: slot.task, reason })
             }
             _ => None,
@@ -154,22 +166,23 @@ impl Requests {
     }
 
     /// Completes a pending request. If that wakes a waiter, returns the task that made the request.
-    pub fn complete(&mut self, ticket: Ticket, outcome: io::Result<Done>) -> Option<u64> {
-        let slot = self.slot_mut(ticket).filter(|slot| matches!(slot.state, State::Waiting(_)))?;
-        slot.state = State::Done(outcome);
+    pub fn complete(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) -> Option<u64> {
+        let slot =
+            self.slot_mut(ticket).filter(|slot| matches!(slot.state, RequestState::Pending(_)))?;
+        slot.state = RequestState::Done(outcome);
         match slot.waiter.take()? {
-            Waiter::Task(id) => Runner::for_task(id).wake(),
-            Waiter::Other(waker) => waker.wake(),
+            RequestWaiter::Task(id) => RunnerId::for_task(id).wake(),
+            RequestWaiter::Waker(waker) => waker.wake(),
         }
         Some(slot.task)
     }
 
-    pub fn store_outcome(&mut self, ticket: Ticket, done: Done) {
-        self.slot_mut(ticket).expect("a new request").stored = Some(done);
+    pub fn store_outcome(&mut self, ticket: Ticket, done: OpOutput) {
+        self.slot_mut(ticket).expect("a new request").scheduled_outcome = Some(done);
     }
 
-    pub fn take_stored_outcome(&mut self, ticket: Ticket) -> Option<Done> {
-        self.slot_mut(ticket)?.stored.take()
+    pub fn take_stored_outcome(&mut self, ticket: Ticket) -> Option<OpOutput> {
+        self.slot_mut(ticket)?.scheduled_outcome.take()
     }
 
     /// Takes the outcome, or registers `waker`. `task` is set if `waker` is that task's own waker.
@@ -179,15 +192,15 @@ impl Requests {
         ticket: Ticket,
         task: Option<u64>,
         waker: &Waker,
-    ) -> Poll<io::Result<Done>> {
+    ) -> Poll<io::Result<OpOutput>> {
         let Some(slot) = self.slot_mut(ticket) else { return Poll::Pending };
-        if let State::Done(outcome) = &mut slot.state {
-            return Poll::Ready(std::mem::replace(outcome, Ok(Done::Unit)));
+        if let RequestState::Done(outcome) = &mut slot.state {
+            return Poll::Ready(std::mem::replace(outcome, Ok(OpOutput::Unit)));
         }
         match (task, &mut slot.waiter) {
-            (Some(task), waiter) => *waiter = Some(Waiter::Task(task)),
-            (None, Some(Waiter::Other(known))) => known.clone_from(waker),
-            (None, waiter) => *waiter = Some(Waiter::Other(waker.clone())),
+            (Some(task), waiter) => *waiter = Some(RequestWaiter::Task(task)),
+            (None, Some(RequestWaiter::Waker(known))) => known.clone_from(waker),
+            (None, waiter) => *waiter = Some(RequestWaiter::Waker(waker.clone())),
         }
         Poll::Pending
     }
@@ -195,15 +208,15 @@ impl Requests {
     #[inline]
     pub fn free(&mut self, ticket: Ticket) -> Option<FreedRequest> {
         let freed = self.slot_mut(ticket)?.free();
-        self.free.push(index_of(ticket));
+        self.free_slots.push(slot_index(ticket));
         Some(freed)
     }
 
-    pub fn free_all_of(&mut self, host: usize) {
+    pub fn free_all_of_host(&mut self, host: usize) {
         for (index, slot) in self.slots.iter_mut().enumerate() {
-            if slot.host == host && !matches!(slot.state, State::Free) {
+            if slot.host == host && !matches!(slot.state, RequestState::Free) {
                 slot.free();
-                self.free.push(index);
+                self.free_slots.push(index);
             }
         }
     }

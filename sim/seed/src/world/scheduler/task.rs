@@ -9,7 +9,7 @@ use crate::Time;
 use crate::world::observation::TracingWaker;
 
 /// The future and wakers needed to poll a task.
-pub(crate) struct Body {
+pub(crate) struct TaskFuture {
     pub future: BoxFuture,
     pub waker: Waker,
     /// Set only if the run has an observer.
@@ -24,17 +24,17 @@ pub(crate) struct Task {
     thread_name: &'static str,
     name: &'static str,
     /// `None` while the task is being polled and after it has ended.
-    body: Option<Body>,
+    future: Option<TaskFuture>,
     done: bool,
     /// The task was woken and is waiting for its thread.
-    queued: bool,
+    waits_for_thread: bool,
     woken_by_kernel: bool,
-    joiners: Vec<Ticket>,
+    join_tickets: Vec<Ticket>,
     /// The plan entry that makes the task's next poll panic.
-    panic_entry: Option<usize>,
-    /// The virtual second of the last poll. `polls` counts the polls in that second.
-    second: Time,
-    polls: u64,
+    panic_plan_entry: Option<usize>,
+    /// The virtual second of the last poll. `polls_this_second` counts the polls in that second.
+    last_poll_second: Time,
+    polls_this_second: u64,
 }
 
 impl Task {
@@ -42,9 +42,9 @@ impl Task {
         host: usize,
         (thread, thread_name): (u32, &'static str),
         name: &'static str,
-        body: Body,
+        body: TaskFuture,
     ) -> Task {
-        Task { host, thread, thread_name, name, body: Some(body), ..Task::default() }
+        Task { host, thread, thread_name, name, future: Some(body), ..Task::default() }
     }
 
     pub fn host(&self) -> usize {
@@ -67,43 +67,43 @@ impl Task {
         self.done
     }
 
-    pub fn take_body(&mut self) -> Option<Body> {
-        self.body.take()
+    pub fn take_future(&mut self) -> Option<TaskFuture> {
+        self.future.take()
     }
 
     /// Takes back the future after a poll that returned `Pending`.
-    pub fn put_body(&mut self, body: Body) {
-        self.body = Some(body);
+    pub fn restore_future(&mut self, body: TaskFuture) {
+        self.future = Some(body);
     }
 
     /// Counts a poll. Returns the number of polls in this virtual second.
     #[inline]
     pub fn count_poll(&mut self, now: Time) -> u64 {
         let second = now / 1_000_000_000;
-        if self.second != second {
-            self.second = second;
-            self.polls = 0;
+        if self.last_poll_second != second {
+            self.last_poll_second = second;
+            self.polls_this_second = 0;
         }
-        self.polls += 1;
-        self.polls
+        self.polls_this_second += 1;
+        self.polls_this_second
     }
 
     /// Makes the next poll panic, on behalf of a planned fault.
     pub fn inject_panic(&mut self, plan_entry: usize) {
-        self.panic_entry = Some(plan_entry);
+        self.panic_plan_entry = Some(plan_entry);
     }
 
     pub fn take_injected_panic(&mut self) -> Option<usize> {
-        self.panic_entry.take()
+        self.panic_plan_entry.take()
     }
 
     pub(super) fn cancel_injected_panic(&mut self, plan_entry: usize) {
-        self.panic_entry.take_if(|own| *own == plan_entry);
+        self.panic_plan_entry.take_if(|own| *own == plan_entry);
     }
 
     /// Sets whether the task is waiting for its thread. Returns the previous value.
-    pub(in crate::world) fn set_queued(&mut self, queued: bool) -> bool {
-        std::mem::replace(&mut self.queued, queued)
+    pub(in crate::world) fn set_waits_for_thread(&mut self, queued: bool) -> bool {
+        std::mem::replace(&mut self.waits_for_thread, queued)
     }
 
     /// Marks the task as woken by the kernel rather than by another task, so its next poll has no
@@ -117,12 +117,12 @@ impl Task {
     }
 
     pub(super) fn add_joiner(&mut self, ticket: Ticket) {
-        self.joiners.push(ticket);
+        self.join_tickets.push(ticket);
     }
 
     /// Marks the task as ended. Returns the requests that join it.
     pub(super) fn finish(&mut self) -> Vec<Ticket> {
         self.done = true;
-        std::mem::take(&mut self.joiners)
+        std::mem::take(&mut self.join_tickets)
     }
 }

@@ -3,39 +3,39 @@
 
 use std::collections::BTreeMap;
 
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::model::MILLION;
 use crate::model::files::{FileNo, SyncMark};
-use crate::model::overlaps::Overlaps;
+use crate::model::overlaps::ActiveFaultValues;
 use crate::model::share::RoundRobin;
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
 
 /// How long a device serves one I/O class before it switches to the next.
-const QUANTUM_NS: Time = 500_000;
+const IO_QUANTUM_NS: Time = 500_000;
 
 /// An operation on a device.
-pub(super) struct Job {
+pub(super) struct DeviceJob {
     pub host: usize,
     /// The file, or 0 for the directory.
     pub file: FileNo,
     /// The number of dirty bytes that the job writes.
-    pub bytes: u64,
-    pub kind: JobKind,
+    pub dirty_bytes: u64,
+    pub kind: DeviceJobKind,
 }
 
-pub(super) enum JobKind {
+pub(super) enum DeviceJobKind {
     Fsync {
         ticket: Ticket,
-        boot: u32,
+        boot_number: u32,
         mark: SyncMark,
     },
     DirFsync {
         ticket: Ticket,
-        boot: u32,
+        boot_number: u32,
         mark: SyncMark,
     },
     Read {
@@ -45,9 +45,9 @@ pub(super) enum JobKind {
         direct: bool,
     },
     /// A write that waits because the page cache is over its dirty limit, and its outcome.
-    Throttled {
+    ThrottledWrite {
         ticket: Ticket,
-        done: Done,
+        outcome: OpOutput,
     },
     /// Background writeback, which no task waits for.
     Writeback,
@@ -55,25 +55,29 @@ pub(super) enum JobKind {
 
 /// A block device.
 #[derive(Default)]
-pub(crate) struct Device {
+pub(crate) struct BlockDevice {
     /// The fair queue, keyed by host, class and lane.
     queue: RoundRobin<(usize, &'static str, u64)>,
     /// The number of files that the device serves concurrently.
-    lanes: u64,
-    jobs: BTreeMap<u64, Job>,
+    lane_count: u64,
+    jobs: BTreeMap<u64, DeviceJob>,
     /// The time of the device's next scheduled event.
     next_event_at: Option<Time>,
-    stalls: u32,
+    stall_depth: u32,
     stalled_at: Time,
     /// The last plan entry that stalled the device.
-    stalled_by: usize,
+    stall_plan_entry: usize,
     /// The active slowdown factors.
-    slowdowns: Overlaps<u64>,
+    slowdown_factors: ActiveFaultValues<u64>,
 }
 
-impl Device {
-    pub(super) fn new(lanes: u64) -> Device {
-        Device { queue: RoundRobin::new(lanes as u32, QUANTUM_NS), lanes, ..Device::default() }
+impl BlockDevice {
+    pub(super) fn new(lane_count: u64) -> BlockDevice {
+        BlockDevice {
+            queue: RoundRobin::new(lane_count as u32, IO_QUANTUM_NS),
+            lane_count,
+            ..BlockDevice::default()
+        }
     }
 
     pub(super) fn submit(
@@ -82,11 +86,11 @@ impl Device {
         id: u64,
         class: &'static str,
         demand_ns: Time,
-        job: Job,
+        job: DeviceJob,
     ) {
-        env.faults.count_effect((self.stalls > 0).then_some(self.stalled_by));
-        env.faults.count_effect(self.slowdowns.latest());
-        self.queue.submit(env.now(), (job.host, class, job.file % self.lanes), id, demand_ns);
+        env.faults.count_effect((self.stall_depth > 0).then_some(self.stall_plan_entry));
+        env.faults.count_effect(self.slowdown_factors.latest());
+        self.queue.submit(env.now(), (job.host, class, job.file % self.lane_count), id, demand_ns);
         self.jobs.insert(id, job);
     }
 
@@ -97,22 +101,22 @@ impl Device {
         done
     }
 
-    pub(super) fn take_job(&mut self, id: u64) -> Option<Job> {
+    pub(super) fn take_job(&mut self, id: u64) -> Option<DeviceJob> {
         self.jobs.remove(&id)
     }
 
     /// Schedules the device's next event, unless an earlier one is scheduled. `index` is this
     /// device's index.
-    pub(super) fn arm(&mut self, env: &mut Env, index: usize) {
-        if let Some(at) = self.queue.next()
+    pub(super) fn schedule_next_event(&mut self, env: &mut Env, index: usize) {
+        if let Some(at) = self.queue.next_event_time()
             && self.next_event_at.is_none_or(|armed| at < armed || armed <= env.now())
         {
             self.next_event_at = Some(at);
-            env.scheduler.schedule(at, ScheduledEvent::Device(index));
+            env.scheduler.schedule(at, ScheduledEvent::BlockDeviceDue(index));
         }
     }
 
-    pub(super) fn drop_jobs_of(&mut self, now: Time, host: usize) -> Vec<Job> {
+    pub(super) fn drop_jobs_of_host(&mut self, now: Time, host: usize) -> Vec<DeviceJob> {
         let ids = self.queue.drop_keys(now, |(owner, ..)| owner == host);
         let dropped = ids.iter().filter_map(|id| self.jobs.remove(id)).collect();
         assert!(self.jobs.values().all(|job| job.host != host), "a job outlived its host");
@@ -121,27 +125,27 @@ impl Device {
 
     /// Stops all progress, on behalf of a planned fault on `host`. Stalls nest.
     pub fn stall(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
-        self.stalls += 1;
-        self.stalled_by = plan_entry;
+        self.stall_depth += 1;
+        self.stall_plan_entry = plan_entry;
         self.queue.freeze(env.now());
         env.faults.add_effects(plan_entry, self.jobs.len() as u64);
-        if self.stalls == 1 {
+        if self.stall_depth == 1 {
             self.stalled_at = env.now();
-            env.outbox.push(host, KernelEvent::DiskStalled);
+            env.event_outbox.push(host, KernelEvent::DiskStalled);
         }
     }
 
     /// Undoes one stall. Returns whether there was one.
     pub(super) fn unstall(&mut self, env: &mut Env, host: usize) -> bool {
-        if self.stalls == 0 {
+        if self.stall_depth == 0 {
             return false;
         }
         let now = env.now();
-        self.stalls -= 1;
+        self.stall_depth -= 1;
         self.queue.thaw(now);
-        if self.stalls == 0 {
+        if self.stall_depth == 0 {
             self.next_event_at = None;
-            env.outbox.push(host, KernelEvent::DiskGoesOn { ns: now - self.stalled_at });
+            env.event_outbox.push(host, KernelEvent::DiskGoesOn { ns: now - self.stalled_at });
         }
         true
     }
@@ -149,20 +153,20 @@ impl Device {
     pub(super) fn set_slowdown(&mut self, env: &mut Env, plan_entry: usize, factor: Option<u64>) {
         if let Some(factor) = factor {
             // A fault on several hosts of a shared device counts each job only once.
-            if !self.slowdowns.has(plan_entry) {
+            if !self.slowdown_factors.has(plan_entry) {
                 env.faults.add_effects(plan_entry, self.jobs.len() as u64);
             }
-            self.slowdowns.put(plan_entry, factor);
+            self.slowdown_factors.put(plan_entry, factor);
         } else {
-            self.slowdowns.take(plan_entry);
+            self.slowdown_factors.take(plan_entry);
         }
-        let worst = self.slowdowns.all().max().unwrap_or(1).clamp(1, MILLION);
+        let worst = self.slowdown_factors.all().max().unwrap_or(1).clamp(1, MILLION);
         self.queue.set_speed(env.now(), (MILLION / worst) as u32);
     }
 
     /// The device's speed, in parts per million.
     #[cfg(test)]
-    pub fn speed(&self) -> u32 {
+    pub fn speed_ppm(&self) -> u32 {
         self.queue.speed()
     }
 }

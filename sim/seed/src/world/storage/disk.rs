@@ -7,25 +7,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 
-use host::arm::Done;
+use host::arm::OpOutput;
 use host::unit::Size;
-use host::{Chunks, Class, OpenMode, Rng};
+use host::{Chunks, IoClass, OpenMode, Rng};
 
-use super::io_faults::{IoFaultKind, IoFaults, SECTOR, io_error};
-use super::losses::Losses;
-use super::tearing::Tearing;
+use super::io_faults::{IoFaultKind, IoFaults, SECTOR_BYTES, eio_error};
+use super::losses::DiskLosses;
+use super::tearing::TornWriteParams;
 use crate::Time;
-use crate::draw::Jitter;
+use crate::draw::JitterStream;
 use crate::event::KernelEvent;
-use crate::model::disk::{Cache, DiskParams};
+use crate::model::disk::{DirtyPageTracker, DiskParams};
 use crate::model::files::{FileNo, Files, Survivor, SyncMark};
-use crate::model::latent::Cause;
-use crate::model::overlaps::Overlaps;
+use crate::model::latent::DamageCause;
+use crate::model::overlaps::ActiveFaultValues;
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
 
 /// The result of a power loss on one disk.
-pub(crate) struct PowerLoss {
+pub(crate) struct PowerLossOutcome {
     pub survivors: Vec<Survivor>,
     pub lost_bytes: u64,
     pub torn_sectors: u64,
@@ -37,23 +37,23 @@ pub(crate) struct Disk {
     host: usize,
     files: Files,
     /// The open files, by handle.
-    open: BTreeMap<u64, FileNo>,
-    cache: Cache,
+    open_files: BTreeMap<u64, FileNo>,
+    page_cache: DirtyPageTracker,
     /// The files whose pages are in the cache.
-    cached: BTreeSet<FileNo>,
+    cached_files: BTreeSet<FileNo>,
     writeback_armed: bool,
-    fsync_jitter: Jitter,
+    fsync_jitter: JitterStream,
     /// The bytes written by class, over all boots.
-    written: BTreeMap<&'static str, u64>,
+    bytes_written_by_class: BTreeMap<&'static str, u64>,
     io_faults: IoFaults,
     /// The capacity limits that faults impose, in bytes.
-    limits: Overlaps<u64>,
+    capacity_limits: ActiveFaultValues<u64>,
     /// A copy of the files from the start of a fault, to be restored when it ends. Keyed by plan
     /// entry.
     backups: Vec<(usize, Files)>,
     /// The active plan entries that have wiped this disk.
-    wipes: Overlaps<()>,
-    losses: Losses,
+    active_wipes: ActiveFaultValues<()>,
+    losses: DiskLosses,
 }
 
 /// File operations.
@@ -62,7 +62,7 @@ impl Disk {
         Disk {
             host,
             files: Files::new(capacity),
-            cache: Cache::new(params),
+            page_cache: DirtyPageTracker::new(params),
             io_faults: IoFaults::new(host),
             ..Disk::default()
         }
@@ -72,13 +72,13 @@ impl Disk {
         &self.files
     }
 
-    pub fn losses(&self) -> &Losses {
+    pub fn losses(&self) -> &DiskLosses {
         &self.losses
     }
 
     /// The bytes that were written under a class, over all boots.
-    pub fn written(&self, class: &str) -> u64 {
-        self.written.get(class).copied().unwrap_or(0)
+    pub fn bytes_written(&self, class: &str) -> u64 {
+        self.bytes_written_by_class.get(class).copied().unwrap_or(0)
     }
 
     /// Returns the path, length, durable bytes and dirty bytes of each file.
@@ -86,25 +86,25 @@ impl Disk {
         let describe = |path: String| {
             let file = self.files.find(&path)?;
             let durable = self.files.durable_len(&path);
-            Some((path, self.files.len(file), durable, self.cache.dirty(file)))
+            Some((path, self.files.len(file), durable, self.page_cache.dirty(file)))
         };
         self.files.list("").into_iter().filter_map(describe).collect()
     }
 
-    pub(super) fn file(&self, handle: u64) -> Result<FileNo> {
-        let found = self.open.get(&handle).copied();
+    pub(super) fn resolve_handle(&self, handle: u64) -> Result<FileNo> {
+        let found = self.open_files.get(&handle).copied();
         found.ok_or_else(|| Error::new(ErrorKind::NotConnected, "the file is closed"))
     }
 
     pub(super) fn open(&mut self, path: &str, mode: OpenMode, handle: u64) -> Result<FileNo> {
         let file = self.files.open(path, mode)?;
-        self.open.insert(handle, file);
+        self.open_files.insert(handle, file);
         Ok(file)
     }
 
     /// Closes a handle. Returns whether it was open.
     pub(super) fn close(&mut self, handle: u64) -> bool {
-        self.open.remove(&handle).map(|file| self.files.close(file)).is_some()
+        self.open_files.remove(&handle).map(|file| self.files.close(file)).is_some()
     }
 
     pub(super) fn rename(&mut self, from: &str, to: &str) -> Result<()> {
@@ -113,17 +113,17 @@ impl Disk {
 
     pub fn remove(&mut self, path: &str) -> Result<()> {
         if let Some(file) = self.files.find(path) {
-            self.cache.forget(file);
+            self.page_cache.forget(file);
         }
         self.files.remove(path)
     }
 
     pub fn truncate(&mut self, handle: u64, len: u64) -> Result<()> {
-        self.files.truncate(self.file(handle)?, len)
+        self.files.truncate(self.resolve_handle(handle)?, len)
     }
 
     pub fn file_len(&self, handle: u64) -> Result<u64> {
-        Ok(self.files.len(self.file(handle)?))
+        Ok(self.files.len(self.resolve_handle(handle)?))
     }
 
     /// Appends to a file. Returns the file and the result for the writer.
@@ -132,13 +132,13 @@ impl Disk {
         env: &mut Env,
         handle: u64,
         data: Chunks,
-    ) -> Result<(FileNo, Done)> {
-        let file = self.file(handle)?;
+    ) -> Result<(FileNo, OpOutput)> {
+        let file = self.resolve_handle(handle)?;
         self.io_faults.check_write(env, &self.files, file)?;
         let changes = usize::from(!data.is_empty());
         let offset = self.files.append(file, data)?;
-        self.io_faults.divert_write(env, &mut self.files, file, changes);
-        Ok((file, Done::Number(offset)))
+        self.io_faults.maybe_divert_write(env, &mut self.files, file, changes);
+        Ok((file, OpOutput::Number(offset)))
     }
 
     /// Writes extents to a file. Returns the file and the result for the writer.
@@ -147,17 +147,18 @@ impl Disk {
         env: &mut Env,
         handle: u64,
         extents: &[(u64, Chunks)],
-    ) -> Result<(FileNo, Done)> {
-        let file = self.file(handle)?;
+    ) -> Result<(FileNo, OpOutput)> {
+        let file = self.resolve_handle(handle)?;
         self.io_faults.check_write(env, &self.files, file)?;
         self.files.write_at(file, extents)?;
         let changes = extents.iter().filter(|(_, data)| !data.is_empty()).count();
-        self.io_faults.divert_write(env, &mut self.files, file, changes);
-        Ok((file, Done::Unit))
+        self.io_faults.maybe_divert_write(env, &mut self.files, file, changes);
+        Ok((file, OpOutput::Unit))
     }
 
     pub(super) fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
-        env.faults.count_effect(self.limits.latest().filter(|_| kind == ErrorKind::StorageFull));
+        env.faults
+            .count_effect(self.capacity_limits.latest().filter(|_| kind == ErrorKind::StorageFull));
     }
 
     /// Returns the file if a read of this range succeeds.
@@ -168,12 +169,12 @@ impl Disk {
         offset: u64,
         len: u64,
     ) -> Result<FileNo> {
-        let file = self.file(handle)?;
+        let file = self.resolve_handle(handle)?;
         if let Some(plan_entry) = self.files.unreadable(file, offset, len) {
             env.faults.add_effects(plan_entry, 1);
             self.losses.note_corrupt_read();
-            env.note("bad_sector", env.hosts.identity(self.host), file);
-            return Err(io_error());
+            env.add_to_digest("bad_sector", env.hosts.rng_key(self.host), file);
+            return Err(eio_error());
         }
         self.io_faults.check_read(env, &self.files, file)?;
         Ok(file)
@@ -181,7 +182,7 @@ impl Disk {
 
     /// Reads through the page cache. The data may be corrupt.
     pub(super) fn read(&mut self, file: FileNo, offset: u64, len: u64) -> Chunks {
-        if self.files.meets_harm(file, offset, len) {
+        if self.files.overlaps_corruption(file, offset, len) {
             self.losses.note_corrupt_read();
         }
         self.files.read_at(file, offset, len)
@@ -198,13 +199,13 @@ impl Disk {
         if direct {
             return self.files.read_direct(file, offset, len);
         }
-        self.cached.insert(file);
+        self.cached_files.insert(file);
         self.read(file, offset, len)
     }
 
     /// Samples the random number that determines the duration of an fsync.
-    pub(super) fn sample_fsync(&mut self, env: &Env) -> u64 {
-        self.fsync_jitter.draw(&env.draws, "disk", env.hosts.identity(self.host), env.now())
+    pub(super) fn sample_fsync_jitter(&mut self, env: &Env) -> u64 {
+        self.fsync_jitter.sample(&env.draws, "disk", env.hosts.rng_key(self.host), env.now())
     }
 
     pub(super) fn begin_fsync(&mut self, file: FileNo) -> SyncMark {
@@ -232,7 +233,7 @@ impl Disk {
 /// The page cache.
 impl Disk {
     pub(super) fn is_cached(&self, file: FileNo) -> bool {
-        self.cached.contains(&file)
+        self.cached_files.contains(&file)
     }
 
     /// Accounts for a write. Returns whether the cache is now over its dirty limit.
@@ -241,28 +242,28 @@ impl Disk {
         env: &mut Env,
         file: FileNo,
         bytes: u64,
-        class: Class,
+        class: IoClass,
     ) -> bool {
-        self.cached.insert(file);
-        *self.written.entry(class.0).or_default() += bytes;
-        self.cache.wrote(env.now(), file, bytes);
+        self.cached_files.insert(file);
+        *self.bytes_written_by_class.entry(class.0).or_default() += bytes;
+        self.page_cache.wrote(env.now(), file, bytes);
         self.arm_writeback(env);
-        self.cache.throttle().is_some()
+        self.page_cache.bytes_over_limit().is_some()
     }
 
     /// Hands the file's dirty bytes to a device job. Returns how many there are.
-    pub(super) fn take_dirty(&mut self, file: FileNo) -> u64 {
-        self.cache.take(file)
+    pub(super) fn take_dirty_bytes(&mut self, file: FileNo) -> u64 {
+        self.page_cache.start_writeback(file)
     }
 
-    /// Records that a job with bytes from [`Disk::take_dirty`] has finished or was dropped.
+    /// Records that a job with bytes from [`Disk::take_dirty_bytes`] has finished or was dropped.
     pub(super) fn end_device_write(&mut self, file: FileNo, bytes: u64) {
-        self.cache.landed(file, bytes);
+        self.page_cache.finish_writeback(file, bytes);
     }
 
     pub(super) fn arm_writeback(&mut self, env: &mut Env) {
         if !self.writeback_armed
-            && let Some(at) = self.cache.writeback_next(env.now())
+            && let Some(at) = self.page_cache.writeback_next(env.now())
         {
             self.writeback_armed = true;
             env.scheduler.schedule(at, ScheduledEvent::Writeback(self.host));
@@ -271,30 +272,30 @@ impl Disk {
 
     /// Handles the writeback timer: takes the dirty bytes of a file that is due, or sets the timer
     /// again.
-    pub(super) fn take_writeback(&mut self, env: &mut Env) -> Option<(FileNo, u64)> {
+    pub(super) fn take_due_writeback(&mut self, env: &mut Env) -> Option<(FileNo, u64)> {
         self.writeback_armed = false;
-        let Some(file) = self.cache.writeback_due(env.now()) else {
+        let Some(file) = self.page_cache.writeback_due(env.now()) else {
             self.arm_writeback(env);
             return None;
         };
-        Some((file, self.cache.take(file)))
+        Some((file, self.page_cache.start_writeback(file)))
     }
 }
 
 /// Boots, crashes and power losses.
 impl Disk {
     pub(in crate::world) fn start_process(&mut self) {
-        self.losses.start_process();
+        self.losses.clear_corrupt_read();
     }
 
     pub(super) fn end_process(&mut self) {
-        self.open.clear();
+        self.open_files.clear();
     }
 
     /// Handles a process crash. The page cache survives.
-    pub(in crate::world) fn crash(&mut self, env: &mut Env) {
+    pub(in crate::world) fn handle_process_crash(&mut self, env: &mut Env) {
         self.files.crash();
-        self.losses.collect(env, self.host, &mut self.files);
+        self.losses.collect_new_damage(env, self.host, &mut self.files);
     }
 
     /// Discards the page cache, which exposes any latent damage. The surviving part of the data
@@ -304,16 +305,16 @@ impl Disk {
         env: &mut Env,
         rng: &mut Rng,
         exact: Option<&[Survivor]>,
-        tearing: Option<Tearing>,
-    ) -> PowerLoss {
-        self.cache.clear();
-        self.cached.clear();
-        self.files.settle(env.now());
-        let identity = env.hosts.identity(self.host);
+        tearing: Option<TornWriteParams>,
+    ) -> PowerLossOutcome {
+        self.page_cache.clear();
+        self.cached_files.clear();
+        self.files.complete_lying_fsyncs(env.now());
+        let identity = env.hosts.rng_key(self.host);
         let streams = env.draws;
         let mut torn_sectors = 0;
-        let mut outcomes =
-            tearing.map(|t| (t.sector, t.sector_outcomes(streams, identity, &mut torn_sectors)));
+        let mut outcomes = tearing
+            .map(|t| (t.sector_bytes, t.sector_sampler(streams, identity, &mut torn_sectors)));
         let tear = outcomes.as_mut().map(|(sector, outcomes)| (*sector, outcomes as _));
         let io_faults = &mut self.io_faults;
         let survivors = match exact {
@@ -329,7 +330,11 @@ impl Disk {
                         2 => n,
                         _ => rng.between(0, n),
                     };
-                    if path.is_empty() { io_faults.dir_ops_kept(n).unwrap_or(kept) } else { kept }
+                    if path.is_empty() {
+                        io_faults.sample_dir_ops_kept(n).unwrap_or(kept)
+                    } else {
+                        kept
+                    }
                 },
                 tear,
             ),
@@ -339,36 +344,37 @@ impl Disk {
         let directory = survivors.iter().filter(|s| s.path.is_empty());
         let lost_dir_ops = directory.map(|s| s.dirty_bytes - s.kept_bytes).sum();
         self.io_faults.count_lost_dir_ops(env, lost_dir_ops);
-        self.losses.collect(env, self.host, &mut self.files);
+        self.losses.collect_new_damage(env, self.host, &mut self.files);
         let files = || survivors.iter().filter(|s| !s.path.is_empty());
         let unsynced: u64 = files().map(|s| s.dirty_bytes).sum();
         let lost = unsynced - files().map(|s| s.kept_bytes).sum::<u64>();
-        env.outbox.push(self.host, KernelEvent::PowerLost { unsynced, lost, names: lost_dir_ops });
-        PowerLoss { survivors, lost_bytes: lost, torn_sectors }
+        env.event_outbox
+            .push(self.host, KernelEvent::PowerLost { unsynced, lost, names: lost_dir_ops });
+        PowerLossOutcome { survivors, lost_bytes: lost, torn_sectors }
     }
 
     /// Replaces all files with `files`, or wipes the disk if it is `None`.
-    pub(in crate::world) fn replace(&mut self, env: &mut Env, files: Option<Files>) {
-        self.losses.note_replacement();
+    pub(in crate::world) fn replace_or_wipe(&mut self, env: &mut Env, files: Option<Files>) {
+        self.losses.note_disk_replaced();
         match files {
             Some(files) => self.files.replace(files),
             None => self.files.wipe(),
         }
-        env.note("disk_changed", env.hosts.identity(self.host), self.files.used());
+        env.add_to_digest("disk_changed", env.hosts.rng_key(self.host), self.files.used());
     }
 }
 
 /// Disk faults. `plan_entry` is the index of the planned fault.
 impl Disk {
     /// Leaves room for only `room` more bytes.
-    pub fn fill(&mut self, plan_entry: usize, room: Size) {
-        self.limits.put(plan_entry, self.files.used().saturating_add(room.0));
-        self.files.set_limit(self.limits.all().min());
+    pub fn limit_free_space(&mut self, plan_entry: usize, room: Size) {
+        self.capacity_limits.put(plan_entry, self.files.used().saturating_add(room.0));
+        self.files.set_limit(self.capacity_limits.all().min());
     }
 
-    pub fn unfill(&mut self, plan_entry: usize) {
-        self.limits.take(plan_entry);
-        self.files.set_limit(self.limits.all().min());
+    pub fn lift_space_limit(&mut self, plan_entry: usize) {
+        self.capacity_limits.take(plan_entry);
+        self.files.set_limit(self.capacity_limits.all().min());
     }
 
     /// Injects `kind` into operations on paths that begin with `prefix`. `key` is the key of the
@@ -389,16 +395,16 @@ impl Disk {
     }
 
     pub fn begin_wipe(&mut self, plan_entry: usize) {
-        self.wipes.put(plan_entry, ());
+        self.active_wipes.put(plan_entry, ());
     }
 
     /// Ends a wipe. Returns whether the plan entry had wiped this disk.
     pub fn end_wipe(&mut self, plan_entry: usize) -> bool {
-        self.wipes.take(plan_entry).is_some()
+        self.active_wipes.take(plan_entry).is_some()
     }
 
     pub fn back_up(&mut self, plan_entry: usize) {
-        self.backups.push((plan_entry, self.files.copy()));
+        self.backups.push((plan_entry, self.files.durable_copy()));
     }
 
     pub fn take_backup(&mut self, plan_entry: usize) -> Option<Files> {
@@ -408,23 +414,23 @@ impl Disk {
 
     /// Returns the files under `prefix` that have corruptible sectors, each with the number of such
     /// sectors.
-    pub fn corruptible(&self, prefix: &str, exclude_tail: bool) -> Vec<(FileNo, u64)> {
+    pub fn corruptible_files(&self, prefix: &str, exclude_tail: bool) -> Vec<(FileNo, u64)> {
         let sectors = |path: String| {
-            let sectors = self.files.sound_len(&path, exclude_tail) / SECTOR;
+            let sectors = self.files.corruptible_len(&path, exclude_tail) / SECTOR_BYTES;
             Some((self.files.find(&path).filter(|_| sectors > 0)?, sectors))
         };
         self.files.list(prefix).into_iter().filter_map(sectors).collect()
     }
 
-    /// Picks `count` random sectors from the result of [`Disk::corruptible`], and makes them
+    /// Picks `count` random sectors from the result of [`Disk::corruptible_files`], and makes them
     /// unreadable or flips bits in them.
-    pub fn corrupt(
+    pub fn corrupt_random_sectors(
         &mut self,
         env: &mut Env,
         candidates: &[(FileNo, u64)],
         count: u64,
         unreadable: bool,
-        cause: Cause,
+        cause: DamageCause,
         rng: &mut Rng,
     ) {
         let total = candidates.iter().map(|(_, sectors)| sectors).sum();
@@ -437,14 +443,14 @@ impl Disk {
                 here
             });
             let file = hit.expect("every sampled sector belongs to a file").0;
-            let range = (sector * SECTOR, SECTOR);
+            let range = (sector * SECTOR_BYTES, SECTOR_BYTES);
             if unreadable {
-                self.files.spoil(file, range, cause);
+                self.files.make_unreadable(file, range, cause);
             } else {
-                self.files.rot(file, range, seed, cause);
+                self.files.flip_bits(file, range, seed, cause);
             }
-            env.note("damage", file, sector);
+            env.add_to_digest("damage", file, sector);
         }
-        self.losses.collect(env, self.host, &mut self.files);
+        self.losses.collect_new_damage(env, self.host, &mut self.files);
     }
 }

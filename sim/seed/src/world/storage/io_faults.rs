@@ -16,15 +16,15 @@ use std::io::{Error, Result};
 use host::unit::Ratio;
 use host::{Chunks, Rng};
 
-use super::losses::Losses;
+use super::losses::DiskLosses;
 use crate::Time;
-use crate::draw::mix;
+use crate::draw::hash_pair;
 use crate::model::files::{FileNo, Files, SyncMark};
-use crate::model::latent::{Cause, DamageKind, DamageVisibility};
+use crate::model::latent::{DamageCause, DamageKind, DamageVisibility};
 use crate::world::env::Env;
 
 /// The unit of corruption and of misdirected writes, in bytes.
-pub(super) const SECTOR: u64 = 512;
+pub(super) const SECTOR_BYTES: u64 = 512;
 
 /// A kind of fault on individual file operations. Each `Ratio` is the fraction of operations
 /// affected.
@@ -79,37 +79,38 @@ impl IoFaultKind {
     }
 }
 
-/// One planned fault on operations on paths that begin with `prefix`.
+/// One planned fault on operations on paths that begin with `path_prefix`.
 struct IoFault {
     plan_entry: usize,
     /// The key of the fault's per-operation samples.
-    key: u64,
+    rng_key: u64,
     /// The random stream for sequential samples: slow periods, and the directory operations that
     /// survive a power loss.
     rng: Rng,
-    prefix: String,
+    path_prefix: String,
     kind: IoFaultKind,
     /// For `Episodes`: when the current period ends, and its slowdown factor.
-    period: (Time, u64),
+    current_episode: (Time, u64),
 }
 
 impl IoFault {
     /// Returns the slowdown factor of a job that begins now. The factor depends only on the time,
     /// not on the workload.
-    fn factor_at(&mut self, now: Time) -> u64 {
+    fn slowdown_at(&mut self, now: Time) -> u64 {
         let IoFaultKind::Episodes { factor, slow_ns, well_ns } = self.kind else { return 1 };
-        while self.period.0 <= now {
-            let slow = self.period.1 == 1;
+        while self.current_episode.0 <= now {
+            let slow = self.current_episode.1 == 1;
             let slowdown = if slow { self.rng.between(factor.0, factor.1) } else { 1 };
             let max_ns = if slow { slow_ns } else { well_ns };
-            self.period = (self.period.0 + self.rng.between(max_ns / 10, max_ns).max(1), slowdown);
+            self.current_episode =
+                (self.current_episode.0 + self.rng.between(max_ns / 10, max_ns).max(1), slowdown);
         }
-        self.period.1
+        self.current_episode.1
     }
 }
 
 /// `EIO`.
-pub(super) fn io_error() -> Error {
+pub(super) fn eio_error() -> Error {
     Error::other("input/output error")
 }
 
@@ -119,10 +120,10 @@ pub(super) struct IoFaults {
     host: usize,
     faults: Vec<IoFault>,
     /// The millisecond and the ordinal of the last operation that was checked against the faults.
-    last_operation: (Time, u64),
+    last_op_ms_and_ordinal: (Time, u64),
     /// The files on which every fsync fails, each with the affected boot and the plan entry that
     /// caused it.
-    broken: BTreeMap<FileNo, (u32, usize)>,
+    failing_fsync_files: BTreeMap<FileNo, (u32, usize)>,
 }
 
 impl IoFaults {
@@ -134,20 +135,20 @@ impl IoFaults {
         &mut self,
         env: &Env,
         plan_entry: usize,
-        key: u64,
+        rng_key: u64,
         prefix: &str,
         kind: IoFaultKind,
     ) {
-        let rng = env.draws.stream("astray", key, env.hosts.identity(self.host));
+        let rng = env.draws.stream("astray", rng_key, env.hosts.rng_key(self.host));
         // A normal period ends now, so `Episodes` begins with a slow one.
-        let period = (env.now(), 1);
+        let current_episode = (env.now(), 1);
         self.faults.push(IoFault {
             plan_entry,
-            key,
+            rng_key,
             rng,
-            prefix: prefix.to_string(),
+            path_prefix: prefix.to_string(),
             kind,
-            period,
+            current_episode,
         });
     }
 
@@ -160,53 +161,63 @@ impl IoFaults {
         };
         self.faults.remove(index);
         if !self.faults.iter().any(|fault| matches!(fault.kind, IoFaultKind::SyncLies(_))) {
-            files.settle(Time::MAX);
+            files.complete_lying_fsyncs(Time::MAX);
         }
         if !self.faults.iter().any(|fault| fault.kind.fakes_dir_fsync()) {
-            files.settle_dir();
+            files.complete_lying_dir_fsyncs();
         }
     }
 
     /// Returns the first fault that hits this operation, as (plan entry, kind, random stream).
     /// `fraction` returns the probability for the kinds that apply.
     #[inline]
-    fn hit(
+    fn sample_hit(
         &mut self,
         env: &Env,
         files: &Files,
         file: FileNo,
         fraction: impl Fn(IoFaultKind) -> Option<Ratio>,
     ) -> Option<(usize, IoFaultKind, Rng)> {
-        if self.faults.is_empty() && self.broken.is_empty() {
+        if self.faults.is_empty() && self.failing_fsync_files.is_empty() {
             return None;
         }
-        let identity = env.hosts.identity(self.host);
+        let identity = env.hosts.rng_key(self.host);
         let ms = env.now() / 1_000_000;
-        let ordinal = if self.last_operation.0 == ms { self.last_operation.1 + 1 } else { 0 };
-        self.last_operation = (ms, ordinal);
+        let ordinal =
+            if self.last_op_ms_and_ordinal.0 == ms { self.last_op_ms_and_ordinal.1 + 1 } else { 0 };
+        self.last_op_ms_and_ordinal = (ms, ordinal);
         let path = files.name(file).unwrap_or("");
-        self.faults.iter().filter(|fault| path.starts_with(&fault.prefix)).find_map(|fault| {
+        self.faults.iter().filter(|fault| path.starts_with(&fault.path_prefix)).find_map(|fault| {
             let fraction = fraction(fault.kind)?;
-            let mut rng =
-                env.draws.stream("astray_io", mix(fault.key, identity), ms << 24 | ordinal);
+            let mut rng = env.draws.stream(
+                "astray_io",
+                hash_pair(fault.rng_key, identity),
+                ms << 24 | ordinal,
+            );
             rng.chance(fraction.0).then_some((fault.plan_entry, fault.kind, rng))
         })
     }
 
     /// Counts an injected error, adds it to the digest under `name`, and returns it.
-    fn fail(&self, env: &mut Env, plan_entry: usize, name: &str, file: FileNo) -> Result<()> {
+    fn inject_error(
+        &self,
+        env: &mut Env,
+        plan_entry: usize,
+        name: &str,
+        file: FileNo,
+    ) -> Result<()> {
         let now = env.now();
         env.faults.add_effects(plan_entry, 1);
         env.hosts[self.host].note_error(now);
-        env.note(name, env.hosts.identity(self.host), file);
-        Err(io_error())
+        env.add_to_digest(name, env.hosts.rng_key(self.host), file);
+        Err(eio_error())
     }
 
     pub fn check_read(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
         let fraction =
             |kind| if let IoFaultKind::ReadError(fraction) = kind { Some(fraction) } else { None };
-        match self.hit(env, files, file, fraction) {
-            Some((plan_entry, ..)) => self.fail(env, plan_entry, "read_error", file),
+        match self.sample_hit(env, files, file, fraction) {
+            Some((plan_entry, ..)) => self.inject_error(env, plan_entry, "read_error", file),
             None => Ok(()),
         }
     }
@@ -214,14 +225,20 @@ impl IoFaults {
     pub fn check_write(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
         let fraction =
             |kind| if let IoFaultKind::WriteError(fraction) = kind { Some(fraction) } else { None };
-        match self.hit(env, files, file, fraction) {
-            Some((plan_entry, ..)) => self.fail(env, plan_entry, "write_error", file),
+        match self.sample_hit(env, files, file, fraction) {
+            Some((plan_entry, ..)) => self.inject_error(env, plan_entry, "write_error", file),
             None => Ok(()),
         }
     }
 
     /// May lose or misdirect the `changes` extents that were just written to the file.
-    pub fn divert_write(&mut self, env: &mut Env, files: &mut Files, file: FileNo, changes: usize) {
+    pub fn maybe_divert_write(
+        &mut self,
+        env: &mut Env,
+        files: &mut Files,
+        file: FileNo,
+        changes: usize,
+    ) {
         if changes == 0 {
             return;
         }
@@ -231,37 +248,37 @@ impl IoFaults {
             }
             _ => None,
         };
-        let Some((plan_entry, kind, mut rng)) = self.hit(env, files, file, fraction) else {
+        let Some((plan_entry, kind, mut rng)) = self.sample_hit(env, files, file, fraction) else {
             return;
         };
         let (IoFaultKind::LoseWrite(_, shows) | IoFaultKind::Misdirect(_, shows)) = kind else {
             return;
         };
-        let cause = Cause { line: plan_entry, shows, counts: DamageKind::Forgot };
-        env.note("astray", env.hosts.identity(self.host), file);
+        let cause = DamageCause { line: plan_entry, shows, counts: DamageKind::Forgot };
+        env.add_to_digest("astray", env.hosts.rng_key(self.host), file);
         let written = files.last_write(file).map(|(at, len)| files.read_at(file, at, len));
         files.lose_last(file, changes, cause);
         if let (IoFaultKind::Misdirect(..), Some(data)) = (kind, written) {
-            self.misdirect(files, &data, cause, &mut rng);
+            self.misdirect_write(files, &data, cause, &mut rng);
         }
     }
 
     /// Writes the data at a random sector of the files that the fault applies to.
-    fn misdirect(&self, files: &mut Files, data: &Chunks, cause: Cause, rng: &mut Rng) {
+    fn misdirect_write(&self, files: &mut Files, data: &Chunks, cause: DamageCause, rng: &mut Rng) {
         let Some(fault) = self.faults.iter().find(|fault| fault.plan_entry == cause.line) else {
             return;
         };
-        let paths = files.list(&fault.prefix);
+        let paths = files.list(&fault.path_prefix);
         let found: Vec<FileNo> = paths.iter().filter_map(|path| files.find(path)).collect();
-        let total: u64 = found.iter().map(|file| files.len(*file).div_ceil(SECTOR)).sum();
+        let total: u64 = found.iter().map(|file| files.len(*file).div_ceil(SECTOR_BYTES)).sum();
         if total == 0 {
             return;
         }
         let mut sector = rng.below(total);
         for file in found {
-            let sectors = files.len(file).div_ceil(SECTOR);
+            let sectors = files.len(file).div_ceil(SECTOR_BYTES);
             if sector < sectors {
-                files.overlay(file, sector * SECTOR, data, cause);
+                files.overwrite_on_device(file, sector * SECTOR_BYTES, data, cause);
                 return;
             }
             sector -= sectors;
@@ -273,15 +290,15 @@ impl IoFaults {
         &mut self,
         env: &mut Env,
         files: &mut Files,
-        losses: &mut Losses,
+        losses: &mut DiskLosses,
         file: FileNo,
         mark: SyncMark,
     ) -> Result<()> {
-        let boot = env.hosts[self.host].boot();
-        if let Some(&(since, plan_entry)) = self.broken.get(&file)
+        let boot = env.hosts[self.host].boot_number();
+        if let Some(&(since, plan_entry)) = self.failing_fsync_files.get(&file)
             && since == boot
         {
-            return self.fail(env, plan_entry, "sync_error", file);
+            return self.inject_error(env, plan_entry, "sync_error", file);
         }
         let fraction = |kind| match kind {
             IoFaultKind::SyncErrorClean(fraction)
@@ -290,14 +307,14 @@ impl IoFaults {
             IoFaultKind::SyncLies(_) => Some(Ratio(1_000_000)),
             _ => None,
         };
-        let Some((plan_entry, kind, _)) = self.hit(env, files, file, fraction) else {
+        let Some((plan_entry, kind, _)) = self.sample_hit(env, files, file, fraction) else {
             files.sync_end(mark);
             return Ok(());
         };
         match kind {
             IoFaultKind::SyncLies(delay) => {
                 env.faults.add_effects(plan_entry, 1);
-                env.note("sync_lies", env.hosts.identity(self.host), file);
+                env.add_to_digest("sync_lies", env.hosts.rng_key(self.host), file);
                 files.sync_lies(mark, delay.map_or(Time::MAX, |ns| env.now() + ns));
                 return Ok(());
             }
@@ -305,13 +322,15 @@ impl IoFaults {
                 let reverts = matches!(kind, IoFaultKind::SyncErrorReverts(_));
                 let shows =
                     if reverts { DamageVisibility::Now } else { DamageVisibility::PowerLoss };
-                files
-                    .sync_failed(mark, Cause { line: plan_entry, shows, counts: DamageKind::Told });
-                losses.collect(env, self.host, files);
+                files.sync_failed(
+                    mark,
+                    DamageCause { line: plan_entry, shows, counts: DamageKind::Told },
+                );
+                losses.collect_new_damage(env, self.host, files);
             }
-            _ => _ = self.broken.insert(file, (boot, plan_entry)),
+            _ => _ = self.failing_fsync_files.insert(file, (boot, plan_entry)),
         }
-        self.fail(env, plan_entry, "sync_error", file)
+        self.inject_error(env, plan_entry, "sync_error", file)
     }
 
     /// Handles a directory fsync that the device has finished.
@@ -320,7 +339,8 @@ impl IoFaults {
             None => files.sync_end(mark),
             Some(fault) => {
                 files.sync_lies(mark, Time::MAX);
-                env.faults.add_effects(fault.plan_entry, u64::from(files.believed_names() > 0));
+                env.faults
+                    .add_effects(fault.plan_entry, u64::from(files.falsely_acked_dir_ops() > 0));
             }
         }
     }
@@ -331,7 +351,7 @@ impl IoFaults {
 
     /// Returns how many of `n` directory operations survive a power loss, or `None` if no
     /// `NamesLost` fault is active.
-    pub fn dir_ops_kept(&mut self, n: u64) -> Option<u64> {
+    pub fn sample_dir_ops_kept(&mut self, n: u64) -> Option<u64> {
         Some(self.dir_ops_fault()?.rng.below(n.max(1)))
     }
 
@@ -347,7 +367,7 @@ impl IoFaults {
     pub fn apply_slowdown(&mut self, env: &mut Env, demand_ns: Time) -> Time {
         let mut worst = (1, None);
         for fault in &mut self.faults {
-            let factor = fault.factor_at(env.now());
+            let factor = fault.slowdown_at(env.now());
             if factor > worst.0 {
                 worst = (factor, Some(fault.plan_entry));
             }

@@ -9,22 +9,22 @@ use std::io::{Error, ErrorKind, Result};
 
 /// The host and handle that hold each lock, keyed by host (`None` for all hosts) and path.
 #[derive(Default)]
-pub(super) struct Locks(BTreeMap<(Option<usize>, String), (usize, u64)>);
+pub(super) struct FileLocks(BTreeMap<(Option<usize>, String), (usize, u64)>);
 
-fn key(host: usize, path: &str) -> (Option<usize>, String) {
+fn lock_key(host: usize, path: &str) -> (Option<usize>, String) {
     ((!path.starts_with("common/")).then_some(host), path.to_string())
 }
 
-impl Locks {
-    pub fn check_free(&self, host: usize, path: &str) -> Result<()> {
-        if self.0.contains_key(&key(host, path)) {
+impl FileLocks {
+    pub fn check_unlocked(&self, host: usize, path: &str) -> Result<()> {
+        if self.0.contains_key(&lock_key(host, path)) {
             return Err(Error::new(ErrorKind::ResourceBusy, format!("`{path}` is locked")));
         }
         Ok(())
     }
 
     pub fn lock(&mut self, host: usize, path: &str, handle: u64) {
-        self.0.insert(key(host, path), (host, handle));
+        self.0.insert(lock_key(host, path), (host, handle));
     }
 
     pub fn unlock(&mut self, host: usize, handle: u64) {

@@ -7,17 +7,17 @@ use crate::world::env::Env;
 
 /// The ways in which a disk has lost durable data.
 #[derive(Default)]
-pub(crate) struct Losses {
+pub(crate) struct DiskLosses {
     damaged: bool,
     lost_silently: bool,
     /// Some of the loss cannot be detected by any read: directory entries, file tails or the whole
     /// disk are missing.
     has_missing_data: bool,
     /// The current boot has read corrupt data.
-    read_corrupt: bool,
+    has_read_corrupt_data: bool,
 }
 
-impl Losses {
+impl DiskLosses {
     /// Whether durable bytes are missing or changed.
     pub fn is_damaged(&self) -> bool {
         self.damaged
@@ -29,20 +29,20 @@ impl Losses {
     }
 
     /// Whether the node may refuse to serve from this disk.
-    pub fn justify_refusal(&self) -> bool {
-        self.read_corrupt || self.has_missing_data
+    pub fn may_refuse_to_serve(&self) -> bool {
+        self.has_read_corrupt_data || self.has_missing_data
     }
 
     pub(super) fn note_corrupt_read(&mut self) {
-        self.read_corrupt = true;
+        self.has_read_corrupt_data = true;
     }
 
-    pub(super) fn start_process(&mut self) {
-        self.read_corrupt = false;
+    pub(super) fn clear_corrupt_read(&mut self) {
+        self.has_read_corrupt_data = false;
     }
 
     /// Records that the whole disk was replaced, which also removes its damaged data.
-    pub(super) fn note_replacement(&mut self) {
+    pub(super) fn note_disk_replaced(&mut self) {
         self.damaged = false;
         self.lost_silently = true;
         self.has_missing_data = true;
@@ -50,8 +50,8 @@ impl Losses {
 
     /// Takes the newly exposed damage from the host's files, counts it as fault effects, and emits
     /// an event.
-    pub(super) fn collect(&mut self, env: &mut Env, host: usize, files: &mut Files) {
-        let damage = files.take_toll();
+    pub(super) fn collect_new_damage(&mut self, env: &mut Env, host: usize, files: &mut Files) {
+        let damage = files.take_damage_report();
         self.damaged |= damage.damaged;
         self.lost_silently |= damage.forgot;
         self.has_missing_data |= damage.gone;
@@ -60,7 +60,8 @@ impl Losses {
         }
         if damage.damaged || damage.forgot {
             let ranges = damage.lines.len() as u64;
-            env.outbox.push(host, KernelEvent::DiskHarmed { ranges, damaged: damage.damaged });
+            env.event_outbox
+                .push(host, KernelEvent::DiskHarmed { ranges, damaged: damage.damaged });
         }
     }
 }

@@ -16,9 +16,9 @@ mod volumes;
 
 use std::io::Result;
 
-use host::arm::{Done, Ticket};
+use host::arm::{OpOutput, Ticket};
 use host::unit::nanos;
-use host::{Chunks, Class, DigestWriter, OpenMode};
+use host::{Chunks, DigestWriter, IoClass, OpenMode};
 
 use super::env::Env;
 use super::faults::DiskEvent;
@@ -26,11 +26,11 @@ use super::scheduler::WaitReason;
 use crate::Time;
 use crate::model::disk::DiskParams;
 use crate::model::files::FileNo;
-use device::{Device, Job, JobKind};
+use device::{BlockDevice, DeviceJob, DeviceJobKind};
 use disk::Disk;
 pub use io_faults::IoFaultKind;
-use locks::Locks;
-pub(crate) use tearing::Tearing;
+use locks::FileLocks;
+pub(crate) use tearing::TornWriteParams;
 use volumes::Volumes;
 
 /// The disks and devices of all hosts.
@@ -40,9 +40,9 @@ pub(crate) struct Storage {
     /// Indexed by host.
     disks: Vec<Disk>,
     volumes: Volumes,
-    locks: Locks,
+    locks: FileLocks,
     /// The last id of a file handle or a device job.
-    last_id: u64,
+    last_handle_or_job_id: u64,
 }
 
 impl Storage {
@@ -72,33 +72,33 @@ impl Storage {
     }
 
     /// The host's first device, which is the one that faults stall and slow.
-    pub fn device_mut(&mut self, host: usize) -> &mut Device {
+    pub fn first_device_mut(&mut self, host: usize) -> &mut BlockDevice {
         let device = self.volumes.first_device(host);
         &mut self.volumes[device]
     }
 
     /// The bytes that all files hold in the simulator's memory.
-    pub(super) fn bytes(&self) -> u64 {
-        self.disks.iter().map(|disk| disk.files().bytes()).sum()
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.disks.iter().map(|disk| disk.files().memory_bytes()).sum()
     }
 
-    fn next_id(&mut self) -> u64 {
-        self.last_id += 1;
-        self.last_id
+    fn next_handle_or_job_id(&mut self) -> u64 {
+        self.last_handle_or_job_id += 1;
+        self.last_handle_or_job_id
     }
 
-    pub fn open(&mut self, host: usize, path: &str, mode: OpenMode) -> Result<Done> {
+    pub fn open(&mut self, host: usize, path: &str, mode: OpenMode) -> Result<OpOutput> {
         let wants_lock = mode == OpenMode::Locked;
         if wants_lock {
-            self.locks.check_free(host, path)?;
+            self.locks.check_unlocked(host, path)?;
         }
-        let file = self.disks[host].open(path, mode, self.last_id + 1)?;
-        let handle = self.next_id();
-        self.volumes.place(host, path, file);
+        let file = self.disks[host].open(path, mode, self.last_handle_or_job_id + 1)?;
+        let handle = self.next_handle_or_job_id();
+        self.volumes.assign_device(host, path, file);
         if wants_lock {
             self.locks.lock(host, path, handle);
         }
-        Ok(Done::File(handle))
+        Ok(OpOutput::File(handle))
     }
 
     pub fn close(&mut self, host: usize, handle: u64) {
@@ -107,11 +107,11 @@ impl Storage {
         }
     }
 
-    pub fn rename(&mut self, env: &mut Env, host: usize, from: &str, to: &str) -> Result<Done> {
-        volumes::check_same(from, to)?;
+    pub fn rename(&mut self, env: &mut Env, host: usize, from: &str, to: &str) -> Result<OpOutput> {
+        volumes::check_same_volume(from, to)?;
         self.disks[host].rename(from, to)?;
         env.report_disk_event(DiskEvent::Renamed, host);
-        Ok(Done::Unit)
+        Ok(OpOutput::Unit)
     }
 
     pub fn submit_append(
@@ -120,7 +120,7 @@ impl Storage {
         host: usize,
         handle: u64,
         data: Chunks,
-        class: Class,
+        class: IoClass,
     ) -> Ticket {
         let bytes = data.len();
         let outcome = self.disks[host].append(env, handle, data);
@@ -133,7 +133,7 @@ impl Storage {
         host: usize,
         handle: u64,
         extents: &[(u64, Chunks)],
-        class: Class,
+        class: IoClass,
     ) -> Ticket {
         let bytes = extents.iter().map(|(_, data)| data.len()).sum();
         let outcome = self.disks[host].write_at(env, handle, extents);
@@ -146,25 +146,30 @@ impl Storage {
         &mut self,
         env: &mut Env,
         host: usize,
-        outcome: Result<(FileNo, Done)>,
+        outcome: Result<(FileNo, OpOutput)>,
         bytes: u64,
-        class: Class,
+        class: IoClass,
     ) -> Ticket {
         let disk = &mut self.disks[host];
         let (file, done) = match outcome {
             Ok(written) => written,
             Err(error) => {
                 disk.count_failed_write(env, error.kind());
-                return env.scheduler.completed(host, Err(error));
+                return env.scheduler.completed_request(host, Err(error));
             }
         };
-        env.note("write", file, bytes);
+        env.add_to_digest("write", file, bytes);
         let throttled = disk.add_dirty(env, file, bytes, class);
-        let ticket = env.scheduler.request(host, WaitReason::Disk);
+        let ticket = env.scheduler.open_request(host, WaitReason::Disk);
         if throttled {
-            let bytes = disk.take_dirty(file);
-            let job = Job { host, file, bytes, kind: JobKind::Throttled { ticket, done } };
-            self.submit_job(env, class.0, self.params.device_write_demand(bytes), job);
+            let dirty_bytes = disk.take_dirty_bytes(file);
+            let job = DeviceJob {
+                host,
+                file,
+                dirty_bytes,
+                kind: DeviceJobKind::ThrottledWrite { ticket, outcome: done },
+            };
+            self.submit_job(env, class.0, self.params.device_write_demand(dirty_bytes), job);
         } else {
             env.scheduler.complete_in(self.params.write_cost(bytes), ticket, done);
         }
@@ -184,17 +189,17 @@ impl Storage {
         let disk = &mut self.disks[host];
         let file = match disk.check_read(env, handle, offset, len) {
             Ok(file) => file,
-            Err(error) => return env.scheduler.completed(host, Err(error)),
+            Err(error) => return env.scheduler.completed_request(host, Err(error)),
         };
         let bytes = disk.files().len(file).saturating_sub(offset).min(len);
         let cached = !direct && disk.is_cached(file);
         let cost = self.params.read_cost(bytes, cached);
-        let ticket = env.scheduler.request(host, WaitReason::Disk);
+        let ticket = env.scheduler.open_request(host, WaitReason::Disk);
         if cached {
-            env.scheduler.complete_in(cost, ticket, Done::Data(disk.read(file, offset, len)));
+            env.scheduler.complete_in(cost, ticket, OpOutput::Data(disk.read(file, offset, len)));
         } else {
-            let kind = JobKind::Read { ticket, offset, len, direct };
-            self.submit_job(env, "read", cost, Job { host, file, bytes: 0, kind });
+            let kind = DeviceJobKind::Read { ticket, offset, len, direct };
+            self.submit_job(env, "read", cost, DeviceJob { host, file, dirty_bytes: 0, kind });
         }
         ticket
     }
@@ -204,46 +209,48 @@ impl Storage {
         env: &mut Env,
         host: usize,
         handle: u64,
-        class: Class,
+        class: IoClass,
     ) -> Ticket {
         let disk = &mut self.disks[host];
-        let file = match disk.file(handle) {
+        let file = match disk.resolve_handle(handle) {
             Ok(file) => file,
-            Err(error) => return env.scheduler.completed(host, Err(error)),
+            Err(error) => return env.scheduler.completed_request(host, Err(error)),
         };
-        let sample = disk.sample_fsync(env);
+        let sample = disk.sample_fsync_jitter(env);
         let mark = disk.begin_fsync(file);
-        let bytes = disk.take_dirty(file);
-        let ticket = env.scheduler.request(host, WaitReason::Disk);
-        let kind = JobKind::Fsync { ticket, boot: env.hosts[host].boot(), mark };
-        let demand = self.params.sync_demand(bytes, sample);
-        self.submit_job(env, class.0, demand, Job { host, file, bytes, kind });
+        let dirty_bytes = disk.take_dirty_bytes(file);
+        let ticket = env.scheduler.open_request(host, WaitReason::Disk);
+        let kind =
+            DeviceJobKind::Fsync { ticket, boot_number: env.hosts[host].boot_number(), mark };
+        let demand = self.params.sync_demand(dirty_bytes, sample);
+        self.submit_job(env, class.0, demand, DeviceJob { host, file, dirty_bytes, kind });
         ticket
     }
 
     pub fn submit_dir_fsync(&mut self, env: &mut Env, host: usize) -> Ticket {
         let disk = &mut self.disks[host];
-        let demand = self.params.sync_demand(0, disk.sample_fsync(env));
+        let demand = self.params.sync_demand(0, disk.sample_fsync_jitter(env));
         let mark = disk.begin_dir_fsync();
-        let ticket = env.scheduler.request(host, WaitReason::Disk);
-        let kind = JobKind::DirFsync { ticket, boot: env.hosts[host].boot(), mark };
-        self.submit_job(env, "dir", demand, Job { host, file: 0, bytes: 0, kind });
+        let ticket = env.scheduler.open_request(host, WaitReason::Disk);
+        let kind =
+            DeviceJobKind::DirFsync { ticket, boot_number: env.hosts[host].boot_number(), mark };
+        self.submit_job(env, "dir", demand, DeviceJob { host, file: 0, dirty_bytes: 0, kind });
         ticket
     }
 
     /// Writes back old dirty pages. Writeback uses device time, but only an fsync makes the pages
     /// durable.
-    pub(super) fn writeback(&mut self, env: &mut Env, host: usize) {
-        if let Some((file, bytes)) = self.disks[host].take_writeback(env) {
-            let job = Job { host, file, bytes, kind: JobKind::Writeback };
-            self.submit_job(env, "writeback", self.params.device_write_demand(bytes), job);
+    pub(super) fn start_due_writeback(&mut self, env: &mut Env, host: usize) {
+        if let Some((file, dirty_bytes)) = self.disks[host].take_due_writeback(env) {
+            let job = DeviceJob { host, file, dirty_bytes, kind: DeviceJobKind::Writeback };
+            self.submit_job(env, "writeback", self.params.device_write_demand(dirty_bytes), job);
         }
     }
 
-    fn submit_job(&mut self, env: &mut Env, class: &'static str, demand_ns: Time, job: Job) {
+    fn submit_job(&mut self, env: &mut Env, class: &'static str, demand_ns: Time, job: DeviceJob) {
         let demand_ns = self.disks[job.host].apply_slowdown(env, demand_ns);
-        let id = self.next_id();
-        let device = self.volumes.device_of(job.host, job.file);
+        let id = self.next_handle_or_job_id();
+        let device = self.volumes.device_of_file(job.host, job.file);
         self.volumes[device].submit(env, id, class, demand_ns, job);
         self.advance_device(env, device);
     }
@@ -255,40 +262,46 @@ impl Storage {
                 self.finish_job(env, job);
             }
         }
-        self.volumes[device].arm(env, device);
+        self.volumes[device].schedule_next_event(env, device);
     }
 
-    fn finish_job(&mut self, env: &mut Env, Job { host, file, bytes, kind }: Job) {
+    fn finish_job(
+        &mut self,
+        env: &mut Env,
+        DeviceJob { host, file, dirty_bytes, kind }: DeviceJob,
+    ) {
         let disk = &mut self.disks[host];
-        disk.end_device_write(file, bytes);
+        disk.end_device_write(file, dirty_bytes);
         match kind {
-            JobKind::Fsync { ticket, boot, mark } => {
+            DeviceJobKind::Fsync { ticket, boot_number, mark } => {
                 let now = env.now();
                 env.stats.count_fsync();
                 env.digest.add(|buffer| {
-                    DigestWriter::new(buffer).num(now).num(host as u64).num(bytes);
+                    DigestWriter::new(buffer).num(now).num(host as u64).num(dirty_bytes);
                 });
-                let same_boot = env.hosts[host].boot() == boot;
+                let same_boot = env.hosts[host].boot_number() == boot_number;
                 let outcome = if same_boot { disk.end_fsync(env, file, mark) } else { Ok(()) };
                 if outcome.is_ok() {
-                    env.report_disk_event(DiskEvent::Synced, host);
+                    env.report_disk_event(DiskEvent::FileSynced, host);
                 }
-                env.scheduler.complete(ticket, outcome.map(|()| Done::Unit));
+                env.scheduler.complete_request(ticket, outcome.map(|()| OpOutput::Unit));
             }
-            JobKind::DirFsync { ticket, boot, mark } => {
-                env.note("sync_dir", env.hosts.identity(host), 0);
-                if env.hosts[host].boot() == boot {
+            DeviceJobKind::DirFsync { ticket, boot_number, mark } => {
+                env.add_to_digest("sync_dir", env.hosts.rng_key(host), 0);
+                if env.hosts[host].boot_number() == boot_number {
                     disk.end_dir_fsync(env, mark);
                 }
                 env.report_disk_event(DiskEvent::DirSynced, host);
-                env.scheduler.complete(ticket, Ok(Done::Unit));
+                env.scheduler.complete_request(ticket, Ok(OpOutput::Unit));
             }
-            JobKind::Read { ticket, offset, len, direct } => {
+            DeviceJobKind::Read { ticket, offset, len, direct } => {
                 let data = disk.read_from_device(file, offset, len, direct);
-                env.scheduler.complete(ticket, Ok(Done::Data(data)));
+                env.scheduler.complete_request(ticket, Ok(OpOutput::Data(data)));
             }
-            JobKind::Throttled { ticket, done } => env.scheduler.complete(ticket, Ok(done)),
-            JobKind::Writeback => disk.arm_writeback(env),
+            DeviceJobKind::ThrottledWrite { ticket, outcome: done } => {
+                env.scheduler.complete_request(ticket, Ok(done))
+            }
+            DeviceJobKind::Writeback => disk.arm_writeback(env),
         }
     }
 
@@ -297,20 +310,20 @@ impl Storage {
     pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
         self.disks[host].end_process();
         self.locks.unlock_all(host);
-        for device in self.volumes.devices_of(host) {
+        for device in self.volumes.devices_of_host(host) {
             // A job that has finished by now takes effect, even if the process dies at this
             // instant.
             self.advance_device(env, device);
-            for job in self.volumes[device].drop_jobs_of(env.now(), host) {
-                self.disks[host].end_device_write(job.file, job.bytes);
+            for job in self.volumes[device].drop_jobs_of_host(env.now(), host) {
+                self.disks[host].end_device_write(job.file, job.dirty_bytes);
             }
             self.advance_device(env, device);
         }
     }
 
-    /// Undoes one [`Device::stall`] of the host's first device.
+    /// Undoes one [`BlockDevice::stall`] of the host's first device.
     pub fn unstall(&mut self, env: &mut Env, host: usize) {
-        if self.device_mut(host).unstall(env, host) {
+        if self.first_device_mut(host).unstall(env, host) {
             self.advance_device(env, self.volumes.first_device(host));
         }
     }
@@ -324,7 +337,7 @@ impl Storage {
         plan_entry: usize,
         factor: Option<u64>,
     ) {
-        self.device_mut(host).set_slowdown(env, plan_entry, factor);
+        self.first_device_mut(host).set_slowdown(env, plan_entry, factor);
         self.advance_device(env, self.volumes.first_device(host));
     }
 }

@@ -8,49 +8,49 @@ use host::Rng;
 use host::unit::Ratio;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::draw::{Draws, mix};
-use crate::model::files::Sector;
+use crate::draw::{RandomStreams, hash_pair};
+use crate::model::files::SectorOutcome;
 
 /// The parameters for tearing the writes that were in progress at a power loss.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tearing {
+pub(crate) struct TornWriteParams {
     /// The sector size in bytes.
-    pub sector: u64,
+    pub sector_bytes: u64,
     /// The fraction of sectors that were not written.
-    pub missing: Ratio,
+    pub missing_ratio: Ratio,
     /// The fraction of sectors that hold neither the old nor the new data.
-    pub garbage: Ratio,
+    pub garbage_ratio: Ratio,
     /// The key of the random streams for the sector outcomes.
-    pub key: u64,
+    pub rng_key: u64,
 }
 
-impl Tearing {
+impl TornWriteParams {
     /// Returns a function that samples the outcome of each sector. Call it file by file, in
     /// ascending sector order.
-    pub(super) fn sector_outcomes(
+    pub(super) fn sector_sampler(
         self,
-        streams: Draws,
+        streams: RandomStreams,
         host: u64,
         torn: &mut u64,
-    ) -> impl FnMut(&str, u64) -> Sector {
+    ) -> impl FnMut(&str, u64) -> SectorOutcome {
         let mut current: Option<(String, Rng)> = None;
         move |path, _| {
             let rng = match &mut current {
                 Some((last, rng)) if last == path => rng,
                 _ => {
-                    let key = mix(host, xxh3_64(path.as_bytes()));
-                    let rng = streams.stream("torn", self.key, key);
+                    let key = hash_pair(host, xxh3_64(path.as_bytes()));
+                    let rng = streams.stream("torn", self.rng_key, key);
                     &mut current.insert((path.to_string(), rng)).1
                 }
             };
             let sample = rng.below(1_000_000) as u32;
             let seed = rng.bits();
-            let outcome = match sample.checked_sub(self.missing.0) {
-                None => Sector::Missing,
-                Some(rest) if rest < self.garbage.0 => Sector::Garbage(seed),
-                Some(_) => Sector::There,
+            let outcome = match sample.checked_sub(self.missing_ratio.0) {
+                None => SectorOutcome::Missing,
+                Some(rest) if rest < self.garbage_ratio.0 => SectorOutcome::Garbage(seed),
+                Some(_) => SectorOutcome::There,
             };
-            *torn += u64::from(outcome != Sector::There);
+            *torn += u64::from(outcome != SectorOutcome::There);
             outcome
         }
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 use std::ops::{Index, IndexMut};
 
-use super::device::Device;
+use super::device::BlockDevice;
 use crate::model::files::FileNo;
 use crate::profile::Devices;
 use crate::world::env::Env;
@@ -17,14 +17,14 @@ use crate::world::env::Env;
 /// All devices, by index.
 #[derive(Default)]
 pub(super) struct Volumes {
-    devices: Vec<Device>,
-    lanes: u64,
+    devices: Vec<BlockDevice>,
+    lanes_per_device: u64,
     /// The first device of each host.
-    first: Vec<usize>,
+    first_devices: Vec<usize>,
     /// The additional devices, by host and volume name.
-    additional: BTreeMap<(usize, String), usize>,
+    additional_devices: BTreeMap<(usize, String), usize>,
     /// The device of each file that is on an additional device.
-    files: BTreeMap<(usize, FileNo), usize>,
+    device_by_file: BTreeMap<(usize, FileNo), usize>,
 }
 
 fn volume_of(path: &str) -> Option<&str> {
@@ -32,7 +32,7 @@ fn volume_of(path: &str) -> Option<&str> {
 }
 
 /// Fails with `EXDEV` if the paths are on different devices.
-pub(super) fn check_same(from: &str, to: &str) -> Result<()> {
+pub(super) fn check_same_volume(from: &str, to: &str) -> Result<()> {
     if volume_of(from) != volume_of(to) {
         return Err(Error::new(ErrorKind::CrossesDevices, format!("`{from}` to `{to}`")));
     }
@@ -42,52 +42,54 @@ pub(super) fn check_same(from: &str, to: &str) -> Result<()> {
 impl Volumes {
     pub fn new(env: &Env) -> Volumes {
         let hardware = &env.profile.hardware;
-        let mut volumes = Volumes { lanes: hardware.disk_lanes, ..Volumes::default() };
+        let mut volumes = Volumes { lanes_per_device: hardware.disk_lanes, ..Volumes::default() };
         for host in 0..env.hosts.len() {
             let is_shared = hardware.disk_devices == Devices::Shared && env.hosts.is_node(host);
             if host == 0 || !is_shared {
-                volumes.devices.push(Device::new(volumes.lanes));
+                volumes.devices.push(BlockDevice::new(volumes.lanes_per_device));
             }
-            volumes.first.push(volumes.devices.len() - 1);
+            volumes.first_devices.push(volumes.devices.len() - 1);
         }
         volumes
     }
 
     /// Records the device of a file that was opened as `path`.
-    pub fn place(&mut self, host: usize, path: &str, file: FileNo) {
+    pub fn assign_device(&mut self, host: usize, path: &str, file: FileNo) {
         let Some(volume) = volume_of(path) else { return };
-        let device = self.additional.entry((host, volume.to_string())).or_insert_with(|| {
-            self.devices.push(Device::new(self.lanes));
-            self.devices.len() - 1
-        });
-        self.files.insert((host, file), *device);
+        let device =
+            self.additional_devices.entry((host, volume.to_string())).or_insert_with(|| {
+                self.devices.push(BlockDevice::new(self.lanes_per_device));
+                self.devices.len() - 1
+            });
+        self.device_by_file.insert((host, file), *device);
     }
 
     pub fn first_device(&self, host: usize) -> usize {
-        self.first[host]
+        self.first_devices[host]
     }
 
     /// Returns the device that holds a file. The directory (file 0) is on the first device.
-    pub fn device_of(&self, host: usize, file: FileNo) -> usize {
-        self.files.get(&(host, file)).copied().unwrap_or(self.first[host])
+    pub fn device_of_file(&self, host: usize, file: FileNo) -> usize {
+        self.device_by_file.get(&(host, file)).copied().unwrap_or(self.first_devices[host])
     }
 
-    pub fn devices_of(&self, host: usize) -> BTreeSet<usize> {
-        let additional = self.additional.range((host, String::new())..(host + 1, String::new()));
-        additional.map(|(_, device)| *device).chain([self.first[host]]).collect()
+    pub fn devices_of_host(&self, host: usize) -> BTreeSet<usize> {
+        let additional =
+            self.additional_devices.range((host, String::new())..(host + 1, String::new()));
+        additional.map(|(_, device)| *device).chain([self.first_devices[host]]).collect()
     }
 }
 
 impl Index<usize> for Volumes {
-    type Output = Device;
+    type Output = BlockDevice;
 
-    fn index(&self, device: usize) -> &Device {
+    fn index(&self, device: usize) -> &BlockDevice {
         &self.devices[device]
     }
 }
 
 impl IndexMut<usize> for Volumes {
-    fn index_mut(&mut self, device: usize) -> &mut Device {
+    fn index_mut(&mut self, device: usize) -> &mut BlockDevice {
         &mut self.devices[device]
     }
 }

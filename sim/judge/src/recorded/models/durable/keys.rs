@@ -4,51 +4,51 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Audit;
-use super::overwrites::Overwrites;
+use super::DurabilityChecker;
+use super::overwrites::OverwriteIndex;
 use crate::datum::Datum;
 use crate::history::{Action, Status};
 use crate::recorded::counts;
-use crate::recorded::edn::{brief, items, pair};
+use crate::recorded::edn::{abbreviated_edn, as_pair, collection_items};
 use crate::recorded::models::{registers, txn};
 use crate::recorded::options::Model;
-use crate::recorded::view::View;
+use crate::recorded::view::OpView;
 
 /// An operation, and the value that it wrote, appended or read.
-type Access<'a> = (usize, &'a Datum);
+type KeyAccess<'a> = (usize, &'a Datum);
 
 /// The accesses to one key, in order of invocation. Failed operations are left out.
 #[derive(Default)]
-struct Accesses<'a> {
-    writes: Vec<Access<'a>>,
-    appends: Vec<Access<'a>>,
-    final_reads: Vec<Access<'a>>,
+struct KeyAccesses<'a> {
+    writes: Vec<KeyAccess<'a>>,
+    appends: Vec<KeyAccess<'a>>,
+    final_reads: Vec<KeyAccess<'a>>,
 }
 
-type Keys<'a> = BTreeMap<Option<&'a Datum>, Accesses<'a>>;
+type AccessesByKey<'a> = BTreeMap<Option<&'a Datum>, KeyAccesses<'a>>;
 
 /// A final read whose value is not that of any write that may still be current.
-struct Stale {
-    read: usize,
+struct StaleRead {
+    read_op: usize,
     /// The latest write of the value.
-    source: Option<usize>,
+    source_write: Option<usize>,
 }
 
-impl<'a> Audit<'a> {
-    pub(super) fn keys(&mut self) -> Result<(), String> {
-        let mut keys = Keys::new();
+impl<'a> DurabilityChecker<'a> {
+    pub(super) fn check_keys(&mut self) -> Result<(), String> {
+        let mut keys = AccessesByKey::new();
         for (i, view) in self.views.iter().enumerate() {
             match self.case.model {
                 Model::MultiRegister | Model::RwRegister | Model::ListAppend => {
                     self.expand_transaction(i, &mut keys)?;
                 }
-                Model::Kv if view.ranges() => {}
+                Model::Kv if view.is_range_read() => {}
                 _ => self.expand_operation(i, keys.entry(view.key).or_default())?,
             }
         }
         for (i, view) in self.views.iter().enumerate() {
-            if view.ranges() && view.op.is_final {
-                expand_range(i, view, &mut keys)?;
+            if view.is_range_read() && view.op.is_final {
+                expand_range_read(i, view, &mut keys)?;
             }
         }
         for (key, accesses) in &keys {
@@ -58,17 +58,17 @@ impl<'a> Audit<'a> {
         Ok(())
     }
 
-    fn expand_operation(&self, i: usize, key: &mut Accesses<'a>) -> Result<(), String> {
+    fn expand_operation(&self, i: usize, key: &mut KeyAccesses<'a>) -> Result<(), String> {
         let view = &self.views[i];
         let action = match (self.case.model, view.f()) {
             (Model::Set, "add" | "broadcast") => Action::Append(Datum::Absent, None),
             (Model::Set, "read") => Action::Read(None),
-            (Model::Set, _) => return view.unsupported_op("add, read"),
-            _ => registers::op(self.case, view)?.action,
+            (Model::Set, _) => return view.unsupported_op_error("add, read"),
+            _ => registers::to_register_op(self.case, view)?.action,
         };
         match action {
             _ if view.status == Status::Fail => {}
-            Action::Read(_) if view.op.is_final && counts::reads(self.case, view) => {
+            Action::Read(_) if view.op.is_final && counts::is_read(self.case, view) => {
                 let is_list = matches!(view.output, None | Some(Datum::List(_) | Datum::Absent));
                 if self.case.model == Model::Set && !is_list {
                     return Err(view
@@ -80,23 +80,24 @@ impl<'a> Audit<'a> {
             Action::Read(_) | Action::Cas(_, _, Some(false)) => {}
             Action::Write(_) if view.f() == "delete" => key.writes.push((i, &Datum::Absent)),
             Action::Write(_) => key.writes.push((i, view.input)),
-            Action::Cas(..) => key.writes.extend(pair(view.input).map(|(_, new)| (i, new))),
+            Action::Cas(..) => key.writes.extend(as_pair(view.input).map(|(_, new)| (i, new))),
             Action::Append(..) => key.appends.push((i, view.input)),
         }
         Ok(())
     }
 
-    fn expand_transaction(&self, i: usize, keys: &mut Keys<'a>) -> Result<(), String> {
+    fn expand_transaction(&self, i: usize, keys: &mut AccessesByKey<'a>) -> Result<(), String> {
         let view = &self.views[i];
         let appends = self.case.model == Model::ListAppend;
-        let steps = txn::steps(view, if appends { &["append"] } else { &["w", "write"] })?;
+        let steps =
+            txn::parse_micro_ops(view, if appends { &["append"] } else { &["w", "write"] })?;
         for step in steps.into_iter().filter(|_| view.status != Status::Fail) {
             let key = keys.entry(Some(step.key)).or_default();
             let wrote = key.writes.last().is_some_and(|(op, _)| *op == i);
             let is_wildcard = self.case.options.nil_reads_any && *step.value == Datum::Absent;
-            if step.writes && appends {
+            if step.is_write && appends {
                 key.appends.push((i, step.value));
-            } else if step.writes {
+            } else if step.is_write {
                 // Only a transaction's last write to a key is ever visible.
                 key.writes.truncate(key.writes.len() - usize::from(wrote));
                 key.writes.push((i, step.value));
@@ -108,79 +109,90 @@ impl<'a> Audit<'a> {
     }
 
     /// Whether `write` was invoked before `read` completed.
-    fn may_be_seen(&self, write: usize, read: usize) -> bool {
-        self.views[write].op.call < self.order.end[read]
+    fn may_be_visible_to(&self, write: usize, read: usize) -> bool {
+        self.views[write].op.call < self.precedence.completed_at[read]
     }
 
     /// Each final read returns the value of a write that is not definitely overwritten.
-    fn check_writes(&mut self, key: Option<&Datum>, accesses: &Accesses<'_>) {
-        let Accesses { writes, appends, final_reads } = accesses;
+    fn check_writes(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
+        let KeyAccesses { writes, appends, final_reads } = accesses;
         let is_ok = |op: &usize| self.views[*op].status == Status::Ok;
         let acknowledged: BTreeSet<usize> =
             writes.iter().map(|(op, _)| *op).filter(is_ok).collect();
         let reads: Vec<usize> = final_reads.iter().map(|(op, _)| *op).collect();
-        let index = Overwrites::new(&self.order, &acknowledged, &reads);
-        let mut by_value: BTreeMap<&Datum, Vec<Access<'_>>> = BTreeMap::new();
+        let index = OverwriteIndex::new(&self.precedence, &acknowledged, &reads);
+        let mut by_value: BTreeMap<&Datum, Vec<KeyAccess<'_>>> = BTreeMap::new();
         writes.iter().for_each(|write| by_value.entry(write.1).or_default().push(*write));
         let lists = matches!(self.case.model, Model::Set | Model::Log | Model::ListAppend);
         let has_appends = lists || !appends.is_empty();
-        let mut covered = index.ancestors(&reads);
+        let mut covered = index.ancestor_writes(&reads);
         let mut stale = Vec::new();
-        for &(read, found) in final_reads {
+        for &(read_op, found) in final_reads {
             let explains = |value: &Datum| value == found || has_appends && is_prefix(value, found);
             let pool = if has_appends { Some(writes) } else { by_value.get(found) };
             let pool = pool.map_or(&[][..], Vec::as_slice);
-            let pool = &pool[..pool.partition_point(|(write, _)| self.may_be_seen(*write, read))];
+            let pool =
+                &pool[..pool.partition_point(|(write, _)| self.may_be_visible_to(*write, read_op))];
             let sources =
-                pool.iter().rev().filter(|(write, value)| *write != read && explains(value));
+                pool.iter().rev().filter(|(write, value)| *write != read_op && explains(value));
             let sources = sources.map(|(write, _)| *write);
-            let horizon = index.horizon(read);
-            let initial = explains(self.case.init(key));
+            let horizon = index.preceding_writes(read_op);
+            let initial = explains(self.case.initial_value(key));
             if let Some(write) = sources.clone().find(|op| !index.is_overwritten(*op, &horizon)) {
                 covered.insert(write);
             } else if !initial || horizon.latest_start.is_some() {
-                let source = sources.max_by_key(|write| self.order.end[*write]);
-                stale.push((Stale { read, source }, found, initial));
+                let source_write = sources.max_by_key(|write| self.precedence.completed_at[*write]);
+                stale.push((StaleRead { read_op, source_write }, found, initial));
             }
         }
-        let last_read = reads.iter().map(|read| self.order.start[*read]).max();
-        covered.extend(acknowledged.iter().filter(|op| Some(self.order.end[**op]) < last_read));
-        self.cover_all(acknowledged.iter().copied(), &covered);
-        for (Stale { read, source }, found, initial) in stale {
-            let follows = |write: usize| source.is_none_or(|op| self.order.precedes(op, write));
-            let required = |write: &usize| follows(*write) && self.order.precedes(*write, read);
+        let last_read = reads.iter().map(|read| self.precedence.effective_start[*read]).max();
+        covered.extend(
+            acknowledged.iter().filter(|op| Some(self.precedence.completed_at[**op]) < last_read),
+        );
+        self.record_coverage_of_all(acknowledged.iter().copied(), &covered);
+        for (StaleRead { read_op, source_write }, found, initial) in stale {
+            let follows =
+                |write: usize| source_write.is_none_or(|op| self.precedence.precedes(op, write));
+            let required =
+                |write: &usize| follows(*write) && self.precedence.precedes(*write, read_op);
             let lost: Vec<usize> = acknowledged.iter().copied().filter(required).collect();
-            let source = source.map(|write| &self.views[write]);
+            let source = source_write.map(|write| &self.views[write]);
             let (name, why) = match source {
-                Some(write) => ("lost", format!("the overwritten value of op {}", write.op.name())),
+                Some(write) => {
+                    ("lost", format!("the overwritten value of op {}", write.op.display_id()))
+                }
                 None if initial => ("lost", "the initial value".to_string()),
                 None => ("unexpected", "which was never written, or only by a failed write".into()),
             };
-            let text = format!("{} found {}, {why}", subject(key), brief(found));
-            let mut finding = self.blame(read, name, text, &lost);
-            finding.others.extend(source.map(|write| write.n));
-            self.outcome.add(finding);
+            let text =
+                format!("{} found {}, {why}", describe_final_read(key), abbreviated_edn(found));
+            let mut finding = self.lost_writes_finding(read_op, name, text, &lost);
+            finding.related_ops.extend(source.map(|write| write.op_index));
+            self.outcome.add_finding(finding);
         }
     }
 
     /// Checks that each final read contains the appends that precede it, and no element that was
     /// never appended.
-    fn check_appends(&mut self, key: Option<&Datum>, accesses: &Accesses<'_>) {
-        let Accesses { writes, appends, final_reads } = accesses;
+    fn check_appends(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
+        let KeyAccesses { writes, appends, final_reads } = accesses;
         let is_set = self.case.model == Model::Set;
         let mut covered = BTreeSet::new();
         for &(read, found) in final_reads {
             let mut overwrites: Vec<usize> = Vec::new();
             if !appends.is_empty() {
                 overwrites.extend(writes.iter().map(|(op, _)| *op));
-                overwrites.retain(|write| self.may_be_seen(*write, read));
-                overwrites.sort_by_key(|write| std::cmp::Reverse(self.order.end[*write]));
+                overwrites.retain(|write| self.may_be_visible_to(*write, read));
+                overwrites
+                    .sort_by_key(|write| std::cmp::Reverse(self.precedence.completed_at[*write]));
             }
             let mut unclaimed: BTreeMap<&Datum, usize> = BTreeMap::new();
-            items(found).iter().for_each(|item| *unclaimed.entry(item).or_default() += 1);
+            collection_items(found)
+                .iter()
+                .for_each(|item| *unclaimed.entry(item).or_default() += 1);
             let mut lost = Vec::new();
             for &(append, value) in appends {
-                let required = self.order.precedes(append, read);
+                let required = self.precedence.precedes(append, read);
                 let present = match (found, value, unclaimed.get_mut(value)) {
                     (Datum::Text(text), Datum::Text(part), _) => text.contains(part.as_str()),
                     (.., Some(count @ 1..)) => {
@@ -193,45 +205,60 @@ impl<'a> Audit<'a> {
                 covered.extend((required || present).then_some(append));
                 if required
                     && !present
-                    && overwrites.iter().all(|op| self.order.precedes(*op, append))
+                    && overwrites.iter().all(|op| self.precedence.precedes(*op, append))
                 {
                     lost.push(append);
                 }
             }
             lost.dedup();
             if !lost.is_empty() {
-                let text = format!("{} found {}", subject(key), brief(found));
-                let finding = self.blame(read, "lost", text, &lost);
-                self.outcome.add(finding);
+                let text = format!("{} found {}", describe_final_read(key), abbreviated_edn(found));
+                let finding = self.lost_writes_finding(read, "lost", text, &lost);
+                self.outcome.add_finding(finding);
             }
             if writes.is_empty() {
                 self.check_elements(key, (read, found), appends);
             }
         }
-        self.cover_all(appends.iter().map(|(op, _)| *op), &covered);
+        self.record_coverage_of_all(appends.iter().map(|(op, _)| *op), &covered);
     }
 
     /// Each element that a final read found is initial or was appended.
-    fn check_elements(&mut self, key: Option<&Datum>, access: Access<'_>, appends: &[Access<'_>]) {
+    fn check_elements(
+        &mut self,
+        key: Option<&Datum>,
+        access: KeyAccess<'_>,
+        appends: &[KeyAccess<'_>],
+    ) {
         let (read, found) = access;
-        let init = self.case.init(key);
-        let appended = appends.iter().filter(|(append, _)| self.may_be_seen(*append, read));
+        let init = self.case.initial_value(key);
+        let appended = appends.iter().filter(|(append, _)| self.may_be_visible_to(*append, read));
         let known: BTreeSet<&Datum> =
-            appended.map(|(_, value)| *value).chain(items(init)).chain([init]).collect();
-        if let Some(unexpected) = items(found).iter().find(|item| !known.contains(item)) {
+            appended.map(|(_, value)| *value).chain(collection_items(init)).chain([init]).collect();
+        if let Some(unexpected) = collection_items(found).iter().find(|item| !known.contains(item))
+        {
             let why = "which was never added, or only by a failed operation";
-            let text = format!("{} found the element {}, {why}", subject(key), brief(unexpected));
-            self.outcome.add(self.views[read].finding("unexpected", text));
+            let text = format!(
+                "{} found the element {}, {why}",
+                describe_final_read(key),
+                abbreviated_edn(unexpected)
+            );
+            self.outcome.add_finding(self.views[read].make_finding("unexpected", text));
         }
     }
 }
 
 /// A final range read is a read of every key in its range.
-fn expand_range<'a>(i: usize, view: &View<'a>, keys: &mut Keys<'a>) -> Result<(), String> {
+fn expand_range_read<'a>(
+    i: usize,
+    view: &OpView<'a>,
+    keys: &mut AccessesByKey<'a>,
+) -> Result<(), String> {
     let wrong = || view.op.invalid_op_error("expected [from to], with the result [[key value] ..]");
-    let (from, to) = pair(view.input).ok_or_else(wrong)?;
+    let (from, to) = as_pair(view.input).ok_or_else(wrong)?;
     let Some(output) = view.output else { return Ok(()) };
-    let found: Option<BTreeMap<&Datum, &Datum>> = items(output).iter().map(pair).collect();
+    let found: Option<BTreeMap<&Datum, &Datum>> =
+        collection_items(output).iter().map(as_pair).collect();
     let found = found.ok_or_else(wrong)?;
     for key in found.keys() {
         keys.entry(Some(key)).or_default();
@@ -258,6 +285,8 @@ fn is_prefix(base: &Datum, found: &Datum) -> bool {
     }
 }
 
-fn subject(key: Option<&Datum>) -> String {
-    key.map_or("the final read".to_string(), |key| format!("the final read of key {}", brief(key)))
+fn describe_final_read(key: Option<&Datum>) -> String {
+    key.map_or("the final read".to_string(), |key| {
+        format!("the final read of key {}", abbreviated_edn(key))
+    })
 }

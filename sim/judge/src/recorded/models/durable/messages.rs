@@ -4,60 +4,65 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Audit;
+use super::DurabilityChecker;
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::kafka::Action;
-use crate::recorded::edn::{brief, items};
+use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::models::partitions;
 use crate::recorded::view::Finding;
 
 /// The operations on a queue. Failed operations are left out.
 #[derive(Default)]
-struct QueueLog<'a> {
+struct QueueOps<'a> {
     enqueues: Vec<usize>,
     /// Each value that was delivered, and by which operation.
     deliveries: Vec<(usize, &'a Datum)>,
     /// Final reads that left the queue empty.
-    emptied: Vec<usize>,
+    emptying_final_reads: Vec<usize>,
     /// How many messages indeterminate dequeues and drains may have taken.
-    indeterminate: usize,
+    max_indeterminate_taken: usize,
     /// How many of those are single dequeues before the final reads, which any fault may interrupt.
-    interrupted: usize,
+    interrupted_dequeues: usize,
 }
 
-impl<'a> Audit<'a> {
-    fn queue_log(&self) -> Result<QueueLog<'a>, String> {
-        let mut log = QueueLog::default();
+impl<'a> DurabilityChecker<'a> {
+    fn collect_queue_ops(&self) -> Result<QueueOps<'a>, String> {
+        let mut log = QueueOps::default();
         for (i, view) in self.views.iter().enumerate() {
             match (view.f(), view.output) {
                 ("enqueue" | "dequeue" | "drain", _) if view.status == Status::Fail => {}
                 ("enqueue", _) => log.enqueues.push(i),
                 ("dequeue", None) => {
-                    log.indeterminate = log.indeterminate.saturating_add(1);
-                    log.interrupted += usize::from(!view.op.is_final);
+                    log.max_indeterminate_taken = log.max_indeterminate_taken.saturating_add(1);
+                    log.interrupted_dequeues += usize::from(!view.op.is_final);
                 }
-                ("drain", None) => log.indeterminate = usize::MAX,
+                ("drain", None) => log.max_indeterminate_taken = usize::MAX,
                 ("dequeue", Some(Datum::Absent)) => {
-                    log.emptied.extend(view.op.is_final.then_some(i))
+                    log.emptying_final_reads.extend(view.op.is_final.then_some(i))
                 }
                 ("dequeue", Some(value)) => log.deliveries.push((i, value)),
                 ("drain", Some(all @ (Datum::List(_) | Datum::Absent))) => {
-                    log.deliveries.extend(items(all).iter().map(|value| (i, value)));
-                    log.emptied.extend(view.op.is_final.then_some(i));
+                    log.deliveries.extend(collection_items(all).iter().map(|value| (i, value)));
+                    log.emptying_final_reads.extend(view.op.is_final.then_some(i));
                 }
                 ("drain", _) => {
                     return Err(view.op.invalid_op_error("expected the drained values as a list"));
                 }
-                _ => return view.unsupported_op("enqueue, dequeue, drain"),
+                _ => return view.unsupported_op_error("enqueue, dequeue, drain"),
             }
         }
         Ok(log)
     }
 
-    pub(super) fn queue(&mut self) -> Result<(), String> {
-        let QueueLog { mut enqueues, deliveries, emptied, indeterminate, interrupted } =
-            self.queue_log()?;
+    pub(super) fn check_queue(&mut self) -> Result<(), String> {
+        let QueueOps {
+            mut enqueues,
+            deliveries,
+            emptying_final_reads,
+            max_indeterminate_taken,
+            interrupted_dequeues,
+        } = self.collect_queue_ops()?;
         let mut first_call = BTreeMap::new();
         for enqueue in enqueues.iter().map(|i| &self.views[*i]) {
             first_call.entry(enqueue.input).or_insert(enqueue.op.call);
@@ -66,53 +71,59 @@ impl<'a> Audit<'a> {
         for (i, value) in deliveries {
             *unclaimed.entry(value).or_default() += 1;
             let view = &self.views[i];
-            if view.op.is_final && first_call.get(value).is_none_or(|call| *call > view.end()) {
-                let text = format!("{} was dequeued and never enqueued", brief(value));
-                self.outcome.add(view.finding("unexpected", text));
+            if view.op.is_final
+                && first_call.get(value).is_none_or(|call| *call > view.latest_effect_position())
+            {
+                let text = format!("{} was dequeued and never enqueued", abbreviated_edn(value));
+                self.outcome.add_finding(view.make_finding("unexpected", text));
             }
         }
         enqueues.retain(|i| self.views[*i].status == Status::Ok);
-        enqueues.sort_by_key(|i| self.order.end[*i]);
+        enqueues.sort_by_key(|i| self.precedence.completed_at[*i]);
         let mut missing = Vec::new();
         let mut blamed = None;
         for enqueue in enqueues {
             if let Some(count @ 1..) = unclaimed.get_mut(self.views[enqueue].input) {
                 *count -= 1;
-                self.cover(enqueue, true);
+                self.record_coverage(enqueue, true);
                 continue;
             }
-            let read = emptied.iter().rfind(|read| self.order.precedes(enqueue, **read)).copied();
-            self.cover(enqueue, read.is_some());
+            let read = emptying_final_reads
+                .iter()
+                .rfind(|read| self.precedence.precedes(enqueue, **read))
+                .copied();
+            self.record_coverage(enqueue, read.is_some());
             missing.extend(read.map(|_| enqueue));
             blamed = blamed.max(read);
         }
-        let (excused, lost) = missing.split_at(indeterminate.min(missing.len()));
+        let (excused, lost) = missing.split_at(max_indeterminate_taken.min(missing.len()));
         for enqueue in excused {
-            self.outcome.write_statuses.remove(&self.views[*enqueue].n);
-            self.outcome.remark("undelivered values that an indeterminate dequeue may have taken");
+            self.outcome.write_statuses.remove(&self.views[*enqueue].op_index);
+            self.outcome
+                .add_remark("undelivered values that an indeterminate dequeue may have taken");
         }
-        if excused.len() > interrupted {
+        if excused.len() > interrupted_dequeues {
             // One failed attempt at reading back would otherwise excuse the loss of the whole queue.
-            self.outcome.unknown = true;
-            self.outcome.remark(
+            self.outcome.is_inconclusive = true;
+            self.outcome.add_remark(
                 "queues with an indeterminate drain or final dequeue (`fail` if it was never sent)",
             );
         }
         if let Some(read) = blamed.filter(|_| !lost.is_empty()) {
             let text = "the final read found the queue empty".to_string();
-            let finding = self.blame(read, "lost", text, lost);
-            self.outcome.add(Finding { is_permanent: false, ..finding });
+            let finding = self.lost_writes_finding(read, "lost", text, lost);
+            self.outcome.add_finding(Finding { is_permanent: false, ..finding });
         }
         Ok(())
     }
 
-    pub(super) fn kafka(&mut self) -> Result<(), String> {
+    pub(super) fn check_kafka(&mut self) -> Result<(), String> {
         let mut sends = Vec::new();
         let mut final_polls = Vec::new();
         let mut polled = BTreeSet::new();
         let mut highest: BTreeMap<String, i64> = BTreeMap::new();
         for (i, view) in self.views.iter().enumerate() {
-            let actions = partitions::actions(view)?;
+            let actions = partitions::parse_kafka_actions(view)?;
             for action in actions.into_iter().filter(|_| view.status == Status::Ok) {
                 match action {
                     Action::Send(partition, value, offset) => {
@@ -132,11 +143,12 @@ impl<'a> Audit<'a> {
         let mut lost: BTreeMap<&'static str, (usize, Vec<usize>)> = BTreeMap::new();
         for (send, record, offset) in sends {
             if polled.contains(&record) {
-                self.cover(send, true);
+                self.record_coverage(send, true);
                 continue;
             }
-            let poll = final_polls.iter().rfind(|poll| self.order.precedes(send, **poll)).copied();
-            self.cover(send, poll.is_some());
+            let poll =
+                final_polls.iter().rfind(|poll| self.precedence.precedes(send, **poll)).copied();
+            self.record_coverage(send, poll.is_some());
             let Some(poll) = poll else { continue };
             let skipped = offset.is_some_and(|offset| highest.get(&record.0) >= Some(&offset));
             let (blamed, sends) =
@@ -147,8 +159,8 @@ impl<'a> Audit<'a> {
         for (name, (poll, mut sends)) in lost {
             sends.dedup();
             let text = "no poll up to this final one returned every acknowledged send".to_string();
-            let finding = self.blame(poll, name, text, &sends);
-            self.outcome.add(Finding { is_permanent: false, ..finding });
+            let finding = self.lost_writes_finding(poll, name, text, &sends);
+            self.outcome.add_finding(Finding { is_permanent: false, ..finding });
         }
         Ok(())
     }

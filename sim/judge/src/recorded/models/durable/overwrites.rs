@@ -4,80 +4,93 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::recorded::precedence::Precedence;
+use crate::recorded::precedence::PrecedenceIndex;
 
 /// An index of the acknowledged writes to one key.
-pub(super) struct Overwrites<'a> {
-    order: &'a Precedence,
+pub(super) struct OverwriteIndex<'a> {
+    precedence: &'a PrecedenceIndex,
     /// The completions of the writes, ascending, each with the latest start of the writes up to it.
-    latest_start: Vec<(i64, i64)>,
+    latest_start_by_end: Vec<(i64, i64)>,
     /// For a write or read, its nearest `:after` ancestor among the writes.
-    previous: BTreeMap<usize, usize>,
+    nearest_ancestor_write: BTreeMap<usize, usize>,
     /// For a write, the earliest completion among the writes that are its `:after` descendants.
-    next_end: BTreeMap<usize, i64>,
+    earliest_descendant_end: BTreeMap<usize, i64>,
 }
 
 /// A summary of the acknowledged writes that precede one read.
-pub(super) struct Horizon {
+pub(super) struct PrecedingWrites {
     read_start: i64,
     /// The latest start among the preceding writes, if there are any.
     pub latest_start: Option<i64>,
     /// The read's nearest `:after` ancestor among the preceding writes.
-    previous: Option<usize>,
+    nearest_ancestor: Option<usize>,
 }
 
-impl<'a> Overwrites<'a> {
-    pub(super) fn new(order: &'a Precedence, writes: &BTreeSet<usize>, reads: &[usize]) -> Self {
-        let mut latest_start: Vec<(i64, i64)> =
-            writes.iter().map(|write| (order.end[*write], order.start[*write])).collect();
-        latest_start.sort_unstable();
-        for i in 1..latest_start.len() {
-            latest_start[i].1 = latest_start[i].1.max(latest_start[i - 1].1);
+impl<'a> OverwriteIndex<'a> {
+    pub(super) fn new(
+        precedence: &'a PrecedenceIndex,
+        writes: &BTreeSet<usize>,
+        reads: &[usize],
+    ) -> Self {
+        let mut latest_start_by_end: Vec<(i64, i64)> = writes
+            .iter()
+            .map(|write| (precedence.completed_at[*write], precedence.effective_start[*write]))
+            .collect();
+        latest_start_by_end.sort_unstable();
+        for i in 1..latest_start_by_end.len() {
+            latest_start_by_end[i].1 = latest_start_by_end[i].1.max(latest_start_by_end[i - 1].1);
         }
         let mut ops: Vec<usize> = writes.iter().chain(reads).copied().collect();
-        ops.sort_by_key(|op| order.preorder[*op]);
+        ops.sort_by_key(|op| precedence.preorder[*op]);
         ops.dedup();
-        let mut previous = BTreeMap::new();
-        let mut next_end = BTreeMap::new();
+        let mut nearest_ancestor_write = BTreeMap::new();
+        let mut earliest_descendant_end = BTreeMap::new();
         let mut ancestors: Vec<usize> = Vec::new();
         for op in ops {
-            while ancestors.last().is_some_and(|write| !order.is_ancestor(*write, op)) {
+            while ancestors.last().is_some_and(|write| !precedence.is_ancestor(*write, op)) {
                 ancestors.pop();
             }
             let nearest = ancestors.last().copied();
-            previous.extend(nearest.map(|write| (op, write)));
+            nearest_ancestor_write.extend(nearest.map(|write| (op, write)));
             if writes.contains(&op) {
                 if let Some(write) = nearest {
-                    let end = next_end.entry(write).or_insert(i64::MAX);
-                    *end = order.end[op].min(*end);
+                    let end = earliest_descendant_end.entry(write).or_insert(i64::MAX);
+                    *end = precedence.completed_at[op].min(*end);
                 }
                 ancestors.push(op);
             }
         }
-        Overwrites { order, latest_start, previous, next_end }
+        OverwriteIndex {
+            precedence,
+            latest_start_by_end,
+            nearest_ancestor_write,
+            earliest_descendant_end,
+        }
     }
 
-    pub(super) fn horizon(&self, read: usize) -> Horizon {
-        let read_start = self.order.start[read];
-        let completed = self.latest_start.partition_point(|(end, _)| *end < read_start);
-        let by_time = self.latest_start[..completed].last().map(|(_, start)| *start);
-        let previous = self.previous.get(&read).copied();
-        let by_chain = previous.map(|write| self.order.start[write]);
-        Horizon { read_start, latest_start: by_time.max(by_chain), previous }
+    pub(super) fn preceding_writes(&self, read: usize) -> PrecedingWrites {
+        let read_start = self.precedence.effective_start[read];
+        let completed = self.latest_start_by_end.partition_point(|(end, _)| *end < read_start);
+        let by_time = self.latest_start_by_end[..completed].last().map(|(_, start)| *start);
+        let nearest_ancestor = self.nearest_ancestor_write.get(&read).copied();
+        let by_chain = nearest_ancestor.map(|write| self.precedence.effective_start[write]);
+        PrecedingWrites { read_start, latest_start: by_time.max(by_chain), nearest_ancestor }
     }
 
     /// Whether `write` is definitely overwritten before the read. An indeterminate write never is.
-    pub(super) fn is_overwritten(&self, write: usize, horizon: &Horizon) -> bool {
-        horizon.latest_start.is_some_and(|start| self.order.end[write] < start)
-            || self.next_end.get(&write).is_some_and(|end| *end < horizon.read_start)
-            || horizon.previous.is_some_and(|later| self.order.precedes(write, later))
+    pub(super) fn is_overwritten(&self, write: usize, horizon: &PrecedingWrites) -> bool {
+        horizon.latest_start.is_some_and(|start| self.precedence.completed_at[write] < start)
+            || self.earliest_descendant_end.get(&write).is_some_and(|end| *end < horizon.read_start)
+            || horizon.nearest_ancestor.is_some_and(|later| self.precedence.precedes(write, later))
     }
 
     /// The writes that are `:after` ancestors of one of `reads`.
-    pub(super) fn ancestors(&self, reads: &[usize]) -> BTreeSet<usize> {
+    pub(super) fn ancestor_writes(&self, reads: &[usize]) -> BTreeSet<usize> {
         let mut found = BTreeSet::new();
         for mut op in reads {
-            while let Some(write) = self.previous.get(op).filter(|write| !found.contains(*write)) {
+            while let Some(write) =
+                self.nearest_ancestor_write.get(op).filter(|write| !found.contains(*write))
+            {
                 found.insert(*write);
                 op = write;
             }
