@@ -21,6 +21,7 @@ mod builder;
 mod clock;
 mod direct_read;
 mod disk;
+mod file_lock;
 mod memory;
 mod net;
 mod queue;
@@ -51,6 +52,8 @@ use builder::NetLimits;
 pub use builder::{ListenerLimits, MachineBuilder};
 use clock::BootClocks;
 use disk::DiskBackend;
+#[doc(hidden)]
+pub use file_lock::FileLock;
 use memory::MemoryReservations;
 use net::NetBackend;
 use threads::ExecutorThreads;

@@ -12,6 +12,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use host::real::FileLock;
 use seed::outcome::exit;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,7 @@ pub struct ResultFile {
     file: File,
     /// The length of the file's complete lines, in bytes.
     complete_bytes: u64,
-    _lock: File,
+    _lock: FileLock,
 }
 
 /// Lines by seed, without checksums.
@@ -51,7 +52,7 @@ impl ResultFile {
     /// Replaces the envelope and the results of a locked directory.
     pub fn create(
         dir: &Path,
-        lock: File,
+        lock: FileLock,
         envelope: &impl Serialize,
         text: &str,
     ) -> Result<ResultFile, Error> {
@@ -62,7 +63,7 @@ impl ResultFile {
 
     /// Opens the results of a locked directory without modifying them. `len` is their length in
     /// bytes.
-    pub(crate) fn reopen(dir: &Path, lock: File, len: usize) -> Result<ResultFile, Error> {
+    pub(crate) fn reopen(dir: &Path, lock: FileLock, len: usize) -> Result<ResultFile, Error> {
         let path = dir.join("results.jsonl");
         let file = OpenOptions::new().append(true).open(&path);
         let file = file.map_err(|e| Error::io(&path, &e))?;
@@ -140,13 +141,13 @@ fn index_lines(file: &File) -> io::Result<(BTreeMap<u64, LineSpan>, bool)> {
     Ok((spans, is_compact))
 }
 
-/// Takes an exclusive lock on a directory, which is held until the returned file is dropped.
-pub fn lock_directory(dir: &Path) -> Result<File, Error> {
+/// Takes an exclusive lock on a directory.
+pub fn lock_directory(dir: &Path) -> Result<FileLock, Error> {
     let path = dir.join("lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(|e| Error::io(&path, &e))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
+    match FileLock::try_new(file) {
+        Ok(lock) => Ok(lock),
         Err(TryLockError::WouldBlock) => {
             let text = format!(
                 "{}: another process is writing to this directory; choose another one with \

@@ -30,7 +30,7 @@ use tokio_real::runtime::Handle;
 use tokio_real::sync::oneshot;
 
 use super::queue::SerialJobQueue;
-use super::{OpStatus, boot_ended_error, direct_read, lock_ignoring_poison};
+use super::{FileLock, OpStatus, boot_ended_error, direct_read, lock_ignoring_poison};
 use crate::Chunks;
 use crate::backend::{FileId, Op, OpOutput, OpenMode};
 
@@ -50,8 +50,8 @@ struct FileTable {
     open_files: BTreeMap<FileId, Arc<OpenFile>>,
     by_name: BTreeMap<String, Weak<OpenFile>>,
     unsynced_dirs: BTreeSet<PathBuf>,
-    /// The descriptors that hold the locks of files opened with `OpenMode::Locked`.
-    lock_fds: BTreeMap<FileId, File>,
+    /// The locks of files opened with `OpenMode::Locked`.
+    lock_fds: BTreeMap<FileId, FileLock>,
 }
 
 impl FileTable {
@@ -80,8 +80,8 @@ struct DataDir {
     /// An artificial delay that is added to each fsync.
     fsync_delay: Duration,
     boot_ended: AtomicBool,
-    /// The descriptor that holds the lock on the data directory.
-    lock_fd: Mutex<Option<File>>,
+    /// The lock on the data directory.
+    lock_fd: Mutex<Option<FileLock>>,
 }
 
 pub(super) struct DiskBackend {
@@ -101,8 +101,7 @@ impl DiskBackend {
             io::Error::new(why.kind(), format!("data directory {}: {why}", root.display()))
         };
         fs::create_dir_all(&root).map_err(with_path)?;
-        let lock = File::open(&root).map_err(with_path)?;
-        lock.try_lock().map_err(|why| {
+        let lock = FileLock::try_new(File::open(&root).map_err(with_path)?).map_err(|why| {
             let text =
                 format!("data directory {} is in use by another node: {why}", root.display());
             io::Error::new(io::ErrorKind::ResourceBusy, text)
@@ -512,13 +511,11 @@ impl DataDir {
     }
 }
 
-/// Locks an existing file through a new descriptor. The lock belongs to that descriptor, so it also
-/// excludes other descriptors in the same process.
-fn try_lock_file(path: &Path) -> io::Result<File> {
+/// Locks an existing file through a new descriptor.
+fn try_lock_file(path: &Path) -> io::Result<FileLock> {
     let file = File::open(path)?;
     let busy = |why| io::Error::new(io::ErrorKind::ResourceBusy, format!("locked: {why}"));
-    file.try_lock().map_err(busy)?;
-    Ok(file)
+    FileLock::try_new(file).map_err(busy)
 }
 
 /// Calls `visit(path, is_dir)` for every file and directory under `dir`.

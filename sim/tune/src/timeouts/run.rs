@@ -1,11 +1,11 @@
 //! Drives a search: validates the inputs, locks their directory, and runs the rounds.
 
-use std::fs::File;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use host::real::FileLock;
 use kernel::error::Error;
 use kernel::hash::short_hash;
 use kernel::parallel::ShouldStopFn;
@@ -56,7 +56,7 @@ pub struct TimeoutTuner<'a> {
     target: TuningTarget,
     current_timing: RaftTiming,
     dir: PathBuf,
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl<'a> TimeoutTuner<'a> {
