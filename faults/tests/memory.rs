@@ -2,15 +2,19 @@
 //! cover the effect of stop-the-world pauses on heartbeats and work, failed allocations, OOM kills,
 //! and their interaction with faults.
 
+use std::any::Any;
 use std::io::ErrorKind;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::{Host, Mono, Work};
 use proptest::prelude::*;
+use seed::event::KernelEvent;
 use seed::history::Trace;
+use seed::observe::{Observer, RunActivity, RunObservers};
 use seed::outcome::{Outcome, RunTraceLine};
 use seed::registry::Registry;
-use seed::run::{Options, run};
+use seed::run::{Options, run, run_observed};
 
 use crate::bench::{
     Recorder, SAMPLING_SCENARIO, TestScenario, fault_toml, faults_toml, ms, recorded,
@@ -53,6 +57,47 @@ fn run_traced(
         registry,
         &options,
     )
+}
+
+/// The collections and OOM kills of a run. Unlike the trace's text, they have exact sizes.
+#[derive(Default)]
+struct MemoryEvents(Vec<KernelEvent>);
+
+impl Observer for MemoryEvents {
+    fn begin(&mut self, _hosts: &[&str], _nodes: usize) {}
+
+    fn see(&mut self, _at_ns: u64, activity: &RunActivity<'_>) {
+        if let RunActivity::Event { event, .. } = activity
+            && let Some(event @ (KernelEvent::Collected { .. } | KernelEvent::OutOfMemory { .. })) =
+                (*event as &dyn Any).downcast_ref()
+        {
+            self.0.push(event.clone());
+        }
+    }
+}
+
+/// Runs seed 1 and returns its collections and OOM kills.
+fn memory_events(
+    registry: &'static Registry,
+    constants: &[(&str, &str)],
+    faults: &str,
+) -> Vec<KernelEvent> {
+    let events = Arc::new(Mutex::new(MemoryEvents::default()));
+    let observers = RunObservers { observer: Some(events.clone()), ..RunObservers::default() };
+    let scenario = scenario_with_profile(constants).build(registry, faults);
+    run_observed(&scenario, registry, &Options::seed(1), observers).unwrap();
+    std::mem::take(&mut events.lock().unwrap().0)
+}
+
+/// Returns the bytes that the server's collection number `index` freed, and those it left live.
+fn collected_bytes(faults: &str, index: usize) -> (u64, u64) {
+    let (registry, _) = recording_registry(|host, samples| {
+        allocating_server(host, BufferStrategy::FreshPerRequest, samples)
+    });
+    match &memory_events(registry, DOTNET_PROFILE, faults)[index] {
+        KernelEvent::Collected { garbage, live, .. } => (*garbage, *live),
+        other => panic!("not a collection: {other:?}"),
+    }
 }
 
 fn trace_events<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a RunTraceLine> {
@@ -147,6 +192,7 @@ fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
     // 45 MB of garbage is freed. The 1 MB pool and the runtime's 4 MB remain.
     let expected = "took 185.000 ms, 45 MB freed, 5 MB live";
     assert!(collections[0].text.contains(expected), "{}", collections[0].text);
+    assert_eq!(collected_bytes("", 0), (45 * MB, 5 * MB));
     // A clock may be off by 50 parts per million.
     let late = |spans: Vec<u64>| spans.iter().filter(|us| **us > 184_980).count();
     assert_eq!(late(sample_values(&samples, "n1", "beat")), collections.len());
@@ -214,7 +260,7 @@ fn crash_during_a_collection_does_not_affect_the_next_boot() {
         let after = trace_events(&crashed, "n1", "collected");
         let next = after[which];
         assert!(next.at > (at + 1_000 + 200) * 1_000_000, "{kind}: {after:?}");
-        assert!(next.text.contains(", 45 MB freed"), "{kind}: {after:?}");
+        assert_eq!(collected_bytes(&fault_toml(kind, &rest), which).0, 45 * MB, "{kind}");
         let works = sample_values(&samples, "n1", "work");
         assert!(works.iter().filter(|us| **us < 21_000).count() > 20, "{kind}: {works:?}");
     }
@@ -259,7 +305,7 @@ fn node_that_exits_on_a_failed_allocation_is_restarted() {
     let boots = trace_events(&outcome, "n1", "booted");
     let ends = trace_events(&outcome, "n1", "exited");
     assert!(boots.len() >= 2 && ends.len() >= 2, "{boots:?} {ends:?}");
-    assert!(ends[0].text.contains("do not fit"), "{}", ends[0].text);
+    assert!(ends[0].text.contains("memory allocation of"), "{}", ends[0].text);
 }
 
 /// Grows by 1 MB every 10 ms, and records how far it gets after an allocation fails.
@@ -304,6 +350,10 @@ fn process_over_its_limit_is_killed_and_restarted_after_a_second() {
         let boots = trace_events(&outcome, "n1", "booted");
         assert!(ended.len() >= 2 && boots.len() >= 2, "{name}: {ended:?}");
         assert!(ended[0].text.contains("out of memory at 31 MB"), "{name}: {}", ended[0].text);
+        let exact = memory_events(recording_registry(growing_node).0, constants, "");
+        let first_kill =
+            exact.iter().find(|event| matches!(event, KernelEvent::OutOfMemory { .. }));
+        assert_eq!(first_kill, Some(&KernelEvent::OutOfMemory { held: 31 * MB }), "{name}");
         assert_eq!(ended[0].marks[0], '#', "{name}");
         let down = boots[1].at - ended[0].at;
         assert!(down.abs_diff(1_000_000_000) < 10_000, "{name}: {down}");
