@@ -140,9 +140,7 @@ fn main() {
             |_| Ok(()),
             run_node,
         )],
-        workloads: vec![workload("patience", "Sleeps for a second.", |_: NoParams| {
-            Ok(IdleWorkload)
-        })],
+        workloads: vec![workload("idle", "Sleeps for a second.", |_: NoParams| Ok(IdleWorkload))],
         ..Registry::default()
     };
     std::process::exit(cli::main(registry));

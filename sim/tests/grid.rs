@@ -104,7 +104,8 @@ fn insufficient_memory_is_reported() {
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(2), "{stdout}");
     assert!(
-        stdout.contains("node exited with an error: 163840000000 bytes do not fit"),
+        stdout
+            .contains("node exited with an error: memory allocation of 163840000000 bytes failed"),
         "{stdout}"
     );
 }

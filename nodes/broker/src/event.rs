@@ -11,6 +11,8 @@ mod producer;
 
 use std::sync::Arc;
 
+use host::human::format_count;
+
 use crate::place::PartitionId;
 pub use group::GroupEvent;
 pub use producer::ProducerEvent;
@@ -101,7 +103,8 @@ events! {
             torn: u64,
             /// The number of batches read during recovery.
             read: u64,
-        } => Detail, "opens {place} with offsets {start}..{end}, {read} batches read, {torn} bytes dropped";
+        } => Detail, "opens {place} with offsets {start}..{end}, {} read, {torn} bytes dropped",
+            format_count(read, "batches");
         /// This broker became the partition's leader.
         LeaderBegins(place epoch) = "leader_begins" {
             /// The log end offset.
@@ -143,7 +146,7 @@ events! {
             end: i64,
             /// The number of batches in this fsync.
             batches: u64,
-        } => Fine, "{place} durable before {end}, {batches} batches";
+        } => Fine, "{place} durable before {end}, {}", format_count(batches, "batches");
         /// The log is written up to `end` without an fsync, because the settings leave writeback to
         /// the OS.
         Unsynced(place) = "batches_left_unsynced" {
@@ -234,7 +237,7 @@ events! {
             records: u64,
             /// The number of bytes written.
             bytes: u64,
-        } => Fine, "indexed {records} records, {bytes} bytes";
+        } => Fine, "indexed {}, {bytes} bytes", format_count(records, "records");
         /// Indexing could not proceed because another writer held the index lock.
         IndexLockBusy = "index_lock_busy" {
             /// The topic being indexed.
@@ -277,7 +280,7 @@ events! {
             idempotent: bool = untold,
             /// When the first record was submitted to the producer, on this host's monotonic clock.
             since_ns: u64 = untold,
-        } => Fine, "c{client} sends {count} records from #{first} to {place}";
+        } => Fine, "c{client} sends {} from #{first} to {place}", format_count(count, "records");
         /// Records were acknowledged or, with acks = 0, handed to the connection.
         Told(place; client first count) = "records_told" {
             /// The base offset; -1 if the broker did not report one.
@@ -286,7 +289,8 @@ events! {
             acks: i16 = untold,
             /// How many times they were sent.
             attempts: u64,
-        } => Fine, "c{client}: {count} records from #{first} acknowledged at offset {offset} of {place}";
+        } => Fine, "c{client}: {} from #{first} acknowledged at offset {offset} of {place}",
+            format_count(count, "records");
         /// Records were not acknowledged.
         Failed(place; client first count) = "records_failed" {
             /// Kafka's error code; 0 if there was no response.
@@ -295,8 +299,8 @@ events! {
             unknown: bool,
             /// How many times they were sent; 0 if they expired in the producer's queue.
             attempts: u64,
-        } => Detail, "c{client}: {count} records from #{first} to {place}: {} (error {code})",
-            if *unknown { "unknown" } else { "failed" };
+        } => Detail, "c{client}: {} from #{first} to {place}: {} (error {code})",
+            format_count(count, "records"), if *unknown { "unknown" } else { "failed" };
         /// Consecutive records of one client were read.
         Read(place; client first count) = "records_read" {
             /// The first offset.
@@ -305,7 +309,8 @@ events! {
             watermark: i64,
             /// Whether this read is part of the read-back after the run.
             back: bool,
-        } => Fine, "reads {count} records of c{client} from #{first} at offset {offset} of {place}";
+        } => Fine, "reads {} of c{client} from #{first} at offset {offset} of {place}",
+            format_count(count, "records");
         /// The read-back of a partition reached its end.
         ReadAll(place) = "partition_read" {
             /// The log start offset.

@@ -7,6 +7,7 @@
 use std::any::Any;
 
 use host::Event;
+use host::human::format_count;
 use raft_driver::event::RaftEvent;
 
 /// The severity of a log line.
@@ -44,7 +45,7 @@ host::events! {
             memory: u64,
             /// The reason the checkpoint was triggered.
             reason: &'static str,
-        } => Story, "checkpoint of {pages} pages started: {reason}";
+        } => Story, "checkpoint of {} started: {reason}", format_count(pages, "pages");
         /// A checkpoint finished and its pages are on disk.
         CheckpointFinished = "checkpoint_finished" {
             /// The number of pages written.
@@ -59,13 +60,13 @@ host::events! {
             sync_ns: u64 = untold,
             /// The total duration of the checkpoint.
             total_ns: u64,
-        } => Story, "checkpoint of {pages} pages took {}: write {}, fsync {}",
-            format_ms(*total_ns), format_ms(*write_ns), format_ms(*sync_ns);
+        } => Story, "checkpoint of {} took {}: write {}, fsync {}",
+            format_count(pages, "pages"), format_ms(*total_ns), format_ms(*write_ns), format_ms(*sync_ns);
         /// A checkpoint's delta file was merged into the partition's main file.
         Compacted = "compacted" {
             /// The number of pages merged.
             pages: u64,
-        } => Detail, "compacted {pages} pages into the partition file";
+        } => Detail, "compacted {} into the partition file", format_count(pages, "pages");
         /// Page memory is full, so pages are evicted and reloaded from now on. Emitted once.
         ReplacementStarted = "replacement_started" => Story,
             "PersistentPageMemory: Page replacements started, pages will be rotated with disk";
@@ -76,7 +77,8 @@ host::events! {
             parked: u64,
             /// The number of dirty pages.
             dirty: u64,
-        } => Story, "writers are throttled {}% of the time, {dirty} pages dirty", parked / 10;
+        } => Story, "writers are throttled {}% of the time, {} dirty",
+            parked / 10, format_count(dirty, "pages");
         /// The Raft log's in-memory buffer was flushed to disk.
         LogFlushed = "log_flushed" {
             /// The size of the buffer before compression.
@@ -150,7 +152,7 @@ host::events! {
             partition: u32,
             /// The number of rows indexed.
             rows: u64,
-        } => Detail, "the index of partition {partition} covers {rows} rows";
+        } => Detail, "the index of partition {partition} covers {}", format_count(rows, "rows");
         /// A replica of a partition was scanned in full.
         Scanned = "partition_scanned" {
             /// The partition.
@@ -159,7 +161,8 @@ host::events! {
             rows: u64,
             /// The number of missing or extra index entries and corrupt rows.
             mismatches: u64,
-        } => Detail, "scanned partition {partition}: {rows} rows, {mismatches} mismatches";
+        } => Detail, "scanned partition {partition}: {}, {}",
+            format_count(rows, "rows"), format_count(mismatches, "mismatches");
     }
     impl {
         fn warns(&self) -> bool {

@@ -2,6 +2,8 @@
 //! completion, and which rows are readable afterwards. The checks `in_flight_allowed`,
 //! `rows_readable` and `table_loaded` and the `streams` metrics use them.
 
+use host::human::format_count;
+
 host::events! {
     /// An event emitted by a client that loads the table.
     #[derive(Copy)]
@@ -22,7 +24,8 @@ host::events! {
             /// The most rows in flight that the client's settings allow: one batch per permitted
             /// parallel operation, for each partition used so far.
             allowed: u64 = untold,
-        } => Fine, "queued {rows} rows for partition {partition}, {in_flight} in flight";
+        } => Fine, "queued {} for partition {partition}, {in_flight} in flight",
+            format_count(rows, "rows");
         /// A batch finished, successfully or not.
         Over = "batch_over" {
             /// The batch's partition.
@@ -33,25 +36,25 @@ host::events! {
             done: bool,
             /// The number of times the batch was sent.
             attempts: u64,
-        } => Fine, "batch of {rows} rows for partition {partition} {} on attempt {attempts}",
-            if *done { "done" } else { "failed" };
+        } => Fine, "batch of {} for partition {partition} {} on attempt {attempts}",
+            format_count(rows, "rows"), if *done { "done" } else { "failed" };
         /// All rows were sent and every batch got a response.
         Streamed = "streamed" {
             /// The number of rows streamed.
             rows: u64,
-        } => Story, "has streamed {rows} rows";
+        } => Story, "has streamed {}", format_count(rows, "rows");
         /// The client stopped sending because a batch's outcome is unknown.
         GaveUp = "stream_given_up" {
             /// The number of acknowledged rows.
             rows: u64,
             /// The number of rows that were to be loaded.
             of: u64,
-        } => Story, "gives up after loading {rows} of {of} rows";
+        } => Story, "gives up after loading {rows} of {}", format_count(of, "rows");
         /// Loading finished, including any index built afterwards.
         Loaded = "loaded" {
             /// The number of acknowledged rows.
             rows: u64,
-        } => Story, "has loaded {rows} rows";
+        } => Story, "has loaded {}", format_count(rows, "rows");
         /// A partition was read and compared with the batches acknowledged to clients.
         Compared = "partition_compared" {
             /// The partition.
@@ -62,7 +65,8 @@ host::events! {
             missing: u64,
             /// The number of rows found that no client sent.
             strange: u64,
-        } => Detail, "partition {partition}: {rows} rows, {missing} missing, {strange} unexpected";
+        } => Detail, "partition {partition}: {}, {missing} missing, {strange} unexpected",
+            format_count(rows, "rows");
         /// A partition could not be read.
         Unread = "partition_unread" {
             /// The partition.

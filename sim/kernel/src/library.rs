@@ -241,10 +241,13 @@ impl Library {
                 names.extend(incidents);
             }
             let kind = if dir == "studies" { "study" } else { dir.trim_end_matches('s') };
-            return Err(LoadError::Usage(format!(
-                "unknown {kind} `{name}`{}",
+            let local_file = format!("{name}.toml");
+            let hint = if dir != "profiles" && Path::new(&local_file).is_file() {
+                format!("; did you mean the file `{local_file}`?")
+            } else {
                 unknown_name_hint(name, &names)
-            )));
+            };
+            return Err(LoadError::Usage(format!("unknown {kind} `{name}`{hint}")));
         };
         let file = format!("{}/{dir}/{name}.toml", self.registry.home());
         let text = match path {
@@ -407,7 +410,7 @@ fn read_text_file(path: &Path) -> Result<String, LoadError> {
     })
 }
 
-/// If `--set` names a table with at most this many keys, the error lists them.
+/// The largest number of keys that an error about `--set` lists.
 const LISTED_KEYS_MAX: usize = 8;
 
 /// Resolves a `--set` key to a full key: an exact match, the `value` of a profile constant, or the
@@ -443,8 +446,12 @@ fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
             Err(LoadError::Usage(format!("--set: {unknown} (`show` lists all keys)")))
         }
         many => {
-            let many: Vec<&str> = many.iter().map(|k| **k).collect();
-            Err(LoadError::Usage(format!("--set: `{key}` is ambiguous; use {}", many.join(" or "))))
+            let listed: Vec<&str> = many.iter().take(LISTED_KEYS_MAX).map(|k| **k).collect();
+            let mut text = format!("--set: `{key}` is ambiguous; use {}", listed.join(" or "));
+            if many.len() > listed.len() {
+                text += &format!(" ({} keys match; `show` lists all keys)", many.len());
+            }
+            Err(LoadError::Usage(text))
         }
     }
 }

@@ -9,7 +9,7 @@ use host::settings::suggest_spelling;
 use host::text::shell_quote;
 
 use crate::error::Error;
-use crate::files::{relative_to_cwd, write_atomically};
+use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
 use crate::text::quote_toml_string;
@@ -131,7 +131,10 @@ impl StormConfig {
         }
         let text = self.scenario_toml()?;
         let path = match path {
-            Some(path) => path.to_path_buf(),
+            Some(path) => {
+                check_writable(path, "toml")?;
+                path.to_path_buf()
+            }
             None => {
                 let directory = session.state_dir("storms");
                 std::fs::create_dir_all(&directory)

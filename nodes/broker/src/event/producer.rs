@@ -2,6 +2,8 @@
 //! is first sent or expires, so these events are the only sign of records that wait during an outage.
 //! The metrics `no_ack_max` and `records_unfinished` depend on them.
 
+use host::human::format_count;
+
 host::events! {
     /// A change in the number of records that are waiting to be sent.
     #[derive(Copy)]
@@ -10,11 +12,11 @@ host::events! {
         Submitted = "records_submitted" {
             /// The number of records.
             count: u64,
-        } => Fine, "submits {count} records";
+        } => Fine, "submits {}", format_count(count, "records");
         /// Submitted records are dropped unsent, because a shrunk plan omits their batch.
         DroppedByShrinking = "records_omitted" {
             /// The number of records.
             count: u64,
-        } => Fine, "the plan omits {count} records";
+        } => Fine, "the plan omits {}", format_count(count, "records");
     }
 }

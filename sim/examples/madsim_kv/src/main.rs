@@ -5,7 +5,7 @@
 #[cfg(not(all(madsim, tokio_unstable)))]
 compile_error!("build this with `--cfg madsim --cfg tokio_unstable`, as .cargo/config.toml does");
 
-// A package of your own would write `tokio = { package = "madsim-tokio" }` in its Cargo.toml.
+// A standalone package would write `tokio = { package = "madsim-tokio" }` in its Cargo.toml.
 extern crate madsim_tokio as tokio;
 
 mod client;

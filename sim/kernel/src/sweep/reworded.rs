@@ -65,6 +65,7 @@ const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
     ("", "which was never appended", "which nobody appended"),
     ("", "the transaction read {}, {}", "it read {}, {}"),
     ("", "all tasks are blocked: {}", "nothing is to come: {}"),
+    ("", "memory allocation of {} bytes failed", "{} bytes do not fit"),
     ("", "cannot be checked", "cannot be judged"),
     ("", "an incoming connection", "somebody to connect"),
     ("", "after final fault: {}", "after the blackout: {}"),

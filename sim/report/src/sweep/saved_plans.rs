@@ -22,7 +22,10 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
         let other = match (r.stale.is_empty(), r.renewed) {
             (true, _) => String::new(),
             (_, true) => "updated".to_string(),
-            _ => format!("changed since saved: {}", r.stale.join(", ")),
+            _ => {
+                let changed: Vec<&str> = r.stale.iter().map(|key| describe_input(key)).collect();
+                format!("changed since it was saved: {}", changed.join(", "))
+            }
         };
         table_row([&word, &r.check, &name, &other, rerun])
     };
@@ -44,4 +47,15 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
         );
     }
     format!("  saved plans\n{}{why}\n", render_table(replayed.iter().map(line).collect(), 4, None))
+}
+
+/// Returns what a key of a plan's envelope stands for.
+fn describe_input(key: &str) -> &str {
+    match key {
+        "tool" => "Wavetank's version",
+        "nodes" => "the code under test",
+        "lock" => "Cargo.lock",
+        "scenario" => "the scenario",
+        other => other,
+    }
 }

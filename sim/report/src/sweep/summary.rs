@@ -372,6 +372,11 @@ impl SweepSummary<'_> {
             }
             None => text.push_str(&format!("  {failed} of {seeds} failed\n")),
         }
+        let failed_plans = self.replayed_plans.iter().filter(|plan| plan.code != exit::OK).count();
+        if failed_plans > 0 {
+            let line = format!("{} failed", format_count(failed_plans, "saved plans"));
+            text.push_str(&format!("  {}\n", paint.bad(&line)));
+        }
         text
     }
 

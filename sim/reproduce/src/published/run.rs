@@ -64,7 +64,7 @@ pub fn run_reproduction<'a>(
     let mut fitted = None;
     if let Some(scenario) = &config.fit_on_scenario {
         if let Some(path) = &config.fitted_profile_path {
-            check_writable(path)?;
+            prepare_output(path)?;
         }
         let Some(new_fit) =
             fit_constants(&select(ScenarioScale::Reduced)?, scenario, jobs, interrupt)?
@@ -103,16 +103,13 @@ pub fn run_reproduction<'a>(
     }))
 }
 
-/// Validates the output path before fitting, which takes minutes.
-fn check_writable(path: &Path) -> Result<(), Error> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    match parent {
-        Some(parent) if !parent.is_dir() => {
-            Err(Error::usage(format!("--out: directory {} does not exist", parent.display())))
-        }
-        _ if path.is_dir() => {
-            Err(Error::usage(format!("--out: {} is a directory", path.display())))
-        }
-        _ => Ok(()),
+/// Validates the output path and creates its directory before fitting, which takes minutes.
+fn prepare_output(path: &Path) -> Result<(), Error> {
+    if path.is_dir() {
+        return Err(Error::usage(format!("--out: {} is a directory", path.display())));
     }
+    let parent = path.parent().unwrap_or(Path::new(""));
+    std::fs::create_dir_all(parent).map_err(|error| {
+        Error::usage(format!("--out: cannot create directory {}: {error}", parent.display()))
+    })
 }

@@ -34,7 +34,7 @@ pub(crate) fn format_totals(rows: &[&ScoredRow]) -> String {
     let orders =
         with_role(ClaimRole::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
     let mut text = format!(
-        "{}, {} fitted on {}, {} predicted, {} inside ({orders} of them orderings){}\n",
+        "{}, {} fitted on {}, {} predicted, {} inside (orderings: {orders}){}\n",
         host::human::format_count(rows.len(), "rows"),
         host::human::format_count(fitted.len(), "constants"),
         host::human::format_count(with_role(ClaimRole::Fitted).count(), "rows"),

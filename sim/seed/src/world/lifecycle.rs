@@ -146,7 +146,8 @@ impl World {
                 self.env.scheduler.wake_engine();
             }
         }
-        Err(io::Error::new(io::ErrorKind::OutOfMemory, format!("{bytes} bytes do not fit")))
+        let text = format!("memory allocation of {bytes} bytes failed");
+        Err(io::Error::new(io::ErrorKind::OutOfMemory, text))
     }
 
     /// Handles the return of the main function of `boot`.

@@ -3,10 +3,10 @@
 //! undo writes that this service had acknowledged. Since 0.2.0, `commit` fsyncs the directory
 //! itself.
 
-#[cfg(not(feature = "mended"))]
+#[cfg(not(feature = "fixed"))]
 use faulty::AtomicWriteFile;
-#[cfg(feature = "mended")]
-use mended::AtomicWriteFile;
+#[cfg(feature = "fixed")]
+use fixed::AtomicWriteFile;
 use std::io::{self, Write};
 use tiny_http::{Method, Request, Response, Server};
 
