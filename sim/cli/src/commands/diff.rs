@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use host::text::shell_quote;
 use kernel::diff::DiffSide;
 use kernel::error::Error;
@@ -81,7 +81,7 @@ fn parse_both_sides(words: &[String]) -> Result<[DiffSideArgs; 2], Error> {
             return Err(Error::usage(format!("`{word}` must follow the run that it applies to")));
         };
         side.push(word);
-        if !word.contains('=') {
+        if !word.contains('=') && !is_switch(word) {
             side.extend(rest.next());
         }
     }
@@ -97,6 +97,13 @@ fn parse_both_sides(words: &[String]) -> Result<[DiffSideArgs; 2], Error> {
         })
     });
     Ok([a?, b?])
+}
+
+/// Whether `option` is a known option that takes no value.
+fn is_switch(option: &str) -> bool {
+    DiffSideArgs::command()
+        .get_arguments()
+        .any(|arg| arg.get_long() == option.strip_prefix("--") && !arg.get_action().takes_values())
 }
 
 fn load_diff_side(session: &Session, run_args: &DiffSideArgs) -> Result<DiffSide, Error> {
@@ -134,6 +141,11 @@ mod tests {
         assert_eq!((b.what.as_str(), b.changes.interleaving), ("swarm@8", 2));
         let [a, b] = parse_both_sides(&split_argv("a@1 --set k=v l=w b@1 --set k=v")).unwrap();
         assert_eq!((a.changes.settings.len(), b.changes.settings.len()), (2, 1));
+        let [a, b] = parse_both_sides(&split_argv("a@1 --allow-stale-reads b@1")).unwrap();
+        assert_eq!(
+            (a.changes.muted_checks.clone(), b.changes.muted_checks.len()),
+            (split_argv("linearizable"), 0)
+        );
         assert!(parse_both_sides(&split_argv("--interleaving 1 a@1 b@2")).is_err());
         assert!(parse_both_sides(&split_argv("a@1")).unwrap_err().message.contains("two runs"));
         assert!(
