@@ -109,7 +109,7 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = &[
     (
         "lease_gap_max",
         "The longest period, in true time, in which no node held an unexpired lease, from the \
-         first lease to the end of the load phase. Absent if no lease was granted.",
+         first lease to the start of the heal phase. Absent if no lease was granted.",
     ),
     (
         "lease_gap_total",

@@ -44,7 +44,7 @@ pub(crate) struct ReplicaContext {
     pub(crate) control_plane: ControlPlane,
     pub(crate) rules: ReplicationRules,
     pub(crate) hot_log: HotPathLogger,
-    /// The cache of recent batches, shared by all logs.
+    /// The memory budget for caching recent batches, shared by all logs.
     pub(crate) cache_budget: CacheBudget,
     /// The thread that sends requests to the controller and handles log notifications.
     pub(crate) thread: Thread,

@@ -45,7 +45,7 @@ pub(crate) struct CheckpointProgress {
     pub(crate) total_pages: u32,
     pub(crate) written_pages: u32,
     pub(crate) synced_pages: u32,
-    /// The allowed fraction of dirty pages at the checkpoint's start.
+    /// The dirty pages allowed at the checkpoint's start, as a fraction of the hard limit.
     initial_dirty_allowance: f64,
     /// The fraction of a page's progress that counts once it is written but not yet fsynced.
     write_weight: f64,

@@ -19,7 +19,7 @@ use crate::event::RaftEvent;
 use crate::format::unknown_format_error;
 use crate::log::LogPosition;
 use crate::mailbox::Mailbox;
-use crate::members::{decode_change as read_change, is_conf_change};
+use crate::members::{decode_change, is_conf_change};
 use crate::plants::InjectedBugs;
 use crate::responder::Responder;
 use crate::snapshot::file::SnapshotImage;
@@ -344,7 +344,7 @@ impl Applier {
     fn check_entries_known(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
         let replica = self.replicas[&group].lock();
         let is_known = |entry: &&Entry| match entry.context.get(CRC_PREFIX_LEN..) {
-            _ if is_conf_change(entry) => read_change(entry).is_some(),
+            _ if is_conf_change(entry) => decode_change(entry).is_some(),
             Some(context) => replica.state_machine.knows(context),
             None => true,
         };

@@ -68,7 +68,7 @@ host::settings! {
         /// durable.
         vote_request: VoteRequestTiming = "durable";
         /// Whether a member that starts with an empty disk votes immediately (`at_once`). With
-        /// `last_caught_up`, until a leader has brought it up to date, it does not vote for a candidate
+        /// `caught_up`, until a leader has brought it up to date, it does not vote for a candidate
         /// with a non-empty log and does not campaign with a partial log.
         empty_votes: EmptyDiskVoting = "at_once";
         /// When a follower responds to heartbeats. With `in_order` it waits for earlier writes to

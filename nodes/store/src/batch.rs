@@ -214,7 +214,7 @@ async fn batch_loop(
 }
 
 /// Collects the next batch, or returns `None` if the queue is closed. A write that does not fit is
-/// put in `undrained_values` for the following batch.
+/// put in `left_over` for the following batch.
 async fn collect_batch(
     clock: &Clock,
     limits: BatchLimits,
@@ -257,9 +257,9 @@ struct BatchReplies {
 }
 
 impl InFlightBatch {
-    fn new(proposer: &[ClientWrite]) -> InFlightBatch {
+    fn new(writes: &[ClientWrite]) -> InFlightBatch {
         let per_command: Vec<_> =
-            proposer.iter().map(|w| (w.outbox.clone(), w.request_id, None)).collect();
+            writes.iter().map(|w| (w.outbox.clone(), w.request_id, None)).collect();
         let open = per_command.len();
         InFlightBatch {
             replies: Mutex::new(BatchReplies { per_command, pending_count: open }),
@@ -317,11 +317,11 @@ mod tests {
 
     #[test]
     fn commands_without_an_outcome_at_the_timeout_are_unknown() {
-        let proposer = [test_write(1, 1), test_write(2, 1), test_write(3, 1)];
-        let batch = InFlightBatch::new(&proposer);
+        let writes = [test_write(1, 1), test_write(2, 1), test_write(3, 1)];
+        let batch = InFlightBatch::new(&writes);
         batch.record_reply(1, Reply::Done { version: 7 });
         assert_eq!(batch.send_replies(), 2);
-        let replies = proposer.each_ref().map(|w| w.outbox.take_replies());
+        let replies = writes.each_ref().map(|w| w.outbox.take_replies());
         let done = vec![(2, Reply::Done { version: 7 })];
         assert_eq!(
             replies,

@@ -44,7 +44,7 @@ pub(crate) struct SharedTable {
 }
 
 impl SharedTable {
-    /// Creates the table of a new cluster, and truncates its files, if any.
+    /// Creates an empty table at boot, and truncates its files, if any.
     pub(crate) async fn open(host: &Host, config: &Config) -> io::Result<SharedTable> {
         let mut table = KvTable::new(InjectedBugs::of(host));
         table.host_memory = Some(host.memory());

@@ -1,7 +1,7 @@
 //! Metrics of the time without a valid lease, and of the reads served under leases.
 //!
 //! Leases are tracked in virtual time, as in `lease_exclusive`. Gaps count from the first lease to
-//! the end of the load phase. `lease_gap_total` is their sum and `lease_gap_max` the longest, over
+//! the start of the heal phase. `lease_gap_total` is their sum and `lease_gap_max` the longest, over
 //! all groups. `lease_reads` counts the reads served under a lease. A run without leases has none
 //! of these metrics.
 //!
@@ -23,7 +23,7 @@ use crate::raft::lease_exclusive::{LeaseTracker, ReportedLease, expiry_in_virtua
 
 pub const DEFINITION: CheckDefinition = metric_group(
     "measures leases, if there are any: lease_gap_max and lease_gap_total (longest and total \
-     time without a valid lease, from the first lease to the end of the load phase), lease_reads \
+     time without a valid lease, from the first lease to the start of the heal phase), lease_reads \
      (reads served under a lease)",
     make_without_argument::<LeaseGapMetrics>,
 );
@@ -34,7 +34,7 @@ struct LeaseGapMetrics {
     leases: LeaseTracker,
     gaps: BTreeMap<u32, GapTracker>,
     lease_reads: u64,
-    /// The longest and total gap, fixed at the end of the load phase.
+    /// The longest and total gap, fixed at the start of the heal phase.
     final_longest_and_total: Option<(Time, Time)>,
 }
 

@@ -2,7 +2,7 @@
 //! versions that have it. Transcribed from Kafka's message definitions
 //! (`clients/src/main/resources/common/message`), up to the versions that this broker supports.
 //!
-//! `[CONFIG_TYPE]` is an array, `{ FIELDS }` is a struct, and `(KIND or none)` is nullable. Tagged fields
+//! `[KIND]` is an array, `{ FIELDS }` is a struct, and `(KIND or none)` is nullable. Tagged fields
 //! follow `;`, each after its tag. A field is in every version unless `since` or `until` restricts
 //! it.
 //!

@@ -27,7 +27,7 @@ pub(super) trait Evictable: Send + Sync {
 struct CacheBudgetState {
     last_log_id: u64,
     cached_bytes: u64,
-    logs_by_id: BTreeMap<u64, (u64, Weak<dyn Evictable>)>,
+    logs_by_id: BTreeMap<u64, Weak<dyn Evictable>>,
     /// Pairs of cached bytes and log id, ordered by size.
     logs_by_size: BTreeSet<(u64, u64)>,
 }
@@ -57,7 +57,7 @@ impl CacheBudget {
         let mut state = self.state.lock();
         state.last_log_id += 1;
         let log_id = state.last_log_id;
-        state.logs_by_id.insert(log_id, (0, holder));
+        state.logs_by_id.insert(log_id, holder);
         CacheUsage { log_id, cached_bytes: 0, budget: self.clone() }
     }
 
@@ -72,7 +72,7 @@ impl CacheBudget {
                 let largest = state.logs_by_size.range(..below).next_back().filter(|_| excess > 0);
                 let Some(largest) = largest else { return };
                 below = *largest;
-                (state.logs_by_id[&largest.1].1.clone(), excess)
+                (state.logs_by_id[&largest.1].clone(), excess)
             };
             if let Some(holder) = holder.upgrade() {
                 holder.evict(excess);
