@@ -410,6 +410,14 @@ impl TestMachineState {
         Ok(OpOutput::Number(at))
     }
 
+    /// Sets a file's length, and charges or refunds the difference in disk space.
+    fn resize(&mut self, file: FileId, len: usize) -> io::Result<()> {
+        let available = self.free_space.saturating_add(self.inode(file).contents.len() as u64);
+        self.free_space = available.checked_sub(len as u64).ok_or(ErrorKind::StorageFull)?;
+        self.inode(file).contents.resize(len, 0);
+        Ok(())
+    }
+
     fn sync(&mut self, file: FileId) -> io::Result<OpOutput> {
         if self.syncs_until_failure == 0 {
             self.syncs_until_failure = u64::MAX;
@@ -439,9 +447,10 @@ impl TestMachineState {
                     let data = data.to_bytes();
                     let durable = self.inode(file).durable_contents.len();
                     self.overwritten_bytes += durable.saturating_sub(at).min(data.len()) as u64;
-                    let bytes = &mut self.inode(file).contents;
-                    bytes.resize(bytes.len().max(at + data.len()), 0);
-                    bytes[at..at + data.len()].copy_from_slice(&data);
+                    if at + data.len() > self.inode(file).contents.len() {
+                        self.resize(file, at + data.len())?;
+                    }
+                    self.inode(file).contents[at..at + data.len()].copy_from_slice(&data);
                 }
                 Ok(OpOutput::Unit)
             }
@@ -467,10 +476,7 @@ impl TestMachineState {
                 let names = self.dir_entries.keys().filter(|name| name.starts_with(&prefix));
                 Ok(OpOutput::Names(names.cloned().collect()))
             }
-            Op::Truncate { file, len } => {
-                self.inode(file).contents.resize(len as usize, 0);
-                Ok(OpOutput::Unit)
-            }
+            Op::Truncate { file, len } => self.resize(file, len as usize).map(|()| OpOutput::Unit),
             Op::Len { file } => Ok(OpOutput::Number(self.inode(file).contents.len() as u64)),
             Op::Space => Ok(OpOutput::Number(self.free_space)),
             other => panic!("{other:?} is not a disk operation"),
@@ -589,7 +595,9 @@ impl Backend for TestMachine {
         let mut locked = self.lock();
         let state = &mut locked.0;
         match op {
-            MemoryOp::Claim { bytes, .. } if bytes > state.max_allocation => {
+            MemoryOp::Claim { bytes, .. } | MemoryOp::Resize { bytes, .. }
+                if bytes > state.max_allocation =>
+            {
                 return Err(ErrorKind::OutOfMemory.into());
             }
             MemoryOp::Claim { bytes, .. } => {
@@ -598,7 +606,10 @@ impl Backend for TestMachine {
                 state.peak_reserved = state.peak_reserved.max(state.reservations.values().sum());
                 return Ok(state.last_id);
             }
-            MemoryOp::Resize { claim, bytes } => drop(state.reservations.insert(claim, bytes)),
+            MemoryOp::Resize { claim, bytes } => {
+                state.reservations.insert(claim, bytes);
+                state.peak_reserved = state.peak_reserved.max(state.reservations.values().sum());
+            }
             MemoryOp::Release { claim } => drop(state.reservations.remove(&claim)),
             MemoryOp::Allocate { .. } | MemoryOp::Used => {}
         }
@@ -621,3 +632,35 @@ pub use self::LOSE_ALL as ALL;
 pub use self::PowerLoss as Loss;
 #[doc(hidden)]
 pub use self::poll_once as at_once;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extending_write_uses_disk_space_and_truncation_frees_it() {
+        let disk = TestMachine::new().with_free_space(10, 0).boot().disk();
+        let test = async {
+            let file = disk.open("pages", OpenMode::Fresh).await.unwrap();
+            let write = |at, len| file.write_at(IoClass("pages"), vec![(at, vec![1; len].into())]);
+            write(0, 8).await.unwrap();
+            write(4, 4).await.unwrap();
+            assert_eq!(disk.free_bytes().await.unwrap(), 2);
+            assert_eq!(write(8, 3).await.unwrap_err().kind(), ErrorKind::StorageFull);
+            file.truncate(5).await.unwrap();
+            assert_eq!(disk.free_bytes().await.unwrap(), 5);
+        };
+        poll_once(test).expect("the disk does not block");
+    }
+
+    #[test]
+    fn growing_reservation_is_limited_and_counts_towards_the_peak() {
+        let machine = TestMachine::new().with_max_allocation(100);
+        let mut reservation = machine.boot().memory().reserve("buffer", 10).unwrap();
+        reservation.resize(100).unwrap();
+        assert_eq!(reservation.resize(101).unwrap_err().kind(), ErrorKind::OutOfMemory);
+        reservation.resize(20).unwrap();
+        let (reserved, peak, _) = machine.memory_used();
+        assert_eq!((reserved, peak), (20, 100));
+    }
+}
