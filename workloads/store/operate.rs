@@ -154,7 +154,7 @@ impl OperateParams {
         client.record_invocation(0, "change", "members", 0);
         match store.members(self.within).await {
             Ok(now) if !self.is_applicable(&now) => {
-                Outcome::Fail("members are not as the act takes them to be")
+                Outcome::Fail("the change does not apply to the current membership")
             }
             Ok(now) if self.is_redundant(&now) => {
                 Outcome::Fail("the member already has that role; see `cluster.config.voters`")

@@ -30,8 +30,8 @@ pub(crate) const THREAD_RUN_UNSUPPORTED: &str = "\
 /// The message for a task spawned on the runtime that exists only to seed tokio's random number
 /// generator.
 pub(crate) const TOKIO_SPAWN_UNSUPPORTED: &str = "\
-    the real `tokio::spawn` is not supported in Wavetank: its task never ran. Depend on `madsim- \
-    tokio` instead of `tokio`, or use `Thread::spawn`";
+    the real `tokio::spawn` is not supported in Wavetank: its task never ran. Depend on \
+    `madsim-tokio` instead of `tokio`, or use `Thread::spawn`";
 
 /// Returns the message for a panic that was caused by an unsupported API, or `None` for other
 /// panics.

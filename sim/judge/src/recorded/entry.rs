@@ -95,7 +95,8 @@ impl JepsenEvent {
         }
     }
 
-    /// Returns a one-sentence message with the problem and the expected input.
+    /// Parses one line of a history. An error is one sentence with the problem and the expected
+    /// input.
     pub fn parse(line: &str) -> Result<Option<JepsenEvent>, String> {
         let fields = EventFields::of(parse_single_map(line.trim())?);
         let has_f = fields.has("f");

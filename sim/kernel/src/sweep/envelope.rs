@@ -90,7 +90,7 @@ impl SweepEnvelope {
         })
     }
 
-    /// Returns whether both envelopes have the same executable and the same programs under test.
+    /// Returns whether both envelopes have the same version, executable and programs under test.
     pub fn same_build(&self, other: &SweepEnvelope) -> bool {
         self.tool == other.tool && self.program == other.program
     }

@@ -267,7 +267,8 @@ impl Link {
         self.message_faults.take(plan_entry).is_some()
     }
 
-    /// Returns a human-readable list of the link's faults, or an empty string if there are none.
+    /// Returns a human-readable list of the link's faults, except holds, middlebox faults and
+    /// message faults.
     pub fn describe_faults(&self) -> String {
         let mut faults = Vec::new();
         if self.model.is_cut() {
