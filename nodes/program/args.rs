@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::{Args, Command, Subcommand, ValueEnum};
 use host::unit::parse_duration;
 
-use super::man::Man;
+use super::man::ManOrCompletionsCommand;
 use super::{NODE_TYPES, NodeType};
 
 const ABOUT: &str = "Runs the same node code as the simulator, on real sockets and a real disk, and sends \
@@ -225,7 +225,7 @@ pub fn build_cli() -> Command {
     // Derived subcommands overwrite `about` with their doc comment, so set `ABOUT` last.
     let cli = ClientCommand::augment_subcommands(base)
         .mut_subcommands(|subcommand| subcommand.after_help(CLIENT_HELP));
-    let cli = Man::augment_subcommands(cli).about(ABOUT);
+    let cli = ManOrCompletionsCommand::augment_subcommands(cli).about(ABOUT);
     NODE_TYPES.iter().fold(cli, |command, node| command.subcommand(build_node_subcommand(node)))
 }
 
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn commands_are_valid_and_document_exit_codes_and_logging() {
         build_cli().debug_assert();
-        let man = |sub: &Command| Man::has_subcommand(sub.get_name());
+        let man = |sub: &Command| ManOrCompletionsCommand::has_subcommand(sub.get_name());
         for sub in build_cli().get_subcommands_mut().filter(|sub| !man(sub)) {
             let help = sub.render_help().to_string();
             for expected in ["Exit codes: 0", "WAVETANK_LOG"] {

@@ -180,8 +180,8 @@ pub fn main() -> ExitCode {
     };
     let node =
         NODE_TYPES.iter().find_map(|node| Some((node, matches.subcommand_matches(node.name)?)));
-    if let Ok(man) = man::Man::from_arg_matches(&matches) {
-        let text = man.text(args::build_cli());
+    if let Ok(man) = man::ManOrCompletionsCommand::from_arg_matches(&matches) {
+        let text = man.generate(args::build_cli());
         let result = text.and_then(|text| io::stdout().write_all(text.as_bytes()));
         return if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::from(74) };
     }

@@ -164,7 +164,7 @@ impl Reply {
                     REFUSALS_BY_CODE
                         .iter()
                         .position(|r| r == why)
-                        .expect("`REFUSALS` lists every variant") as u8,
+                        .expect("`REFUSALS_BY_CODE` lists every variant") as u8,
                 );
             }
             Reply::Rows(batches) => {

@@ -54,7 +54,7 @@ macro_rules! plants {
 
         impl $name {
             $vis fn of(host: &$crate::Host) -> $name {
-                $name { $( $plant: host.planted($crate::InjectedBug(stringify!($plant))), )+ }
+                $name { $( $plant: host.is_bug_enabled($crate::InjectedBug(stringify!($plant))), )+ }
             }
         }
     };

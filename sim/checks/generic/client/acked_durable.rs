@@ -265,8 +265,9 @@ impl Check for AckedDurable {
             return evidence;
         };
         let text = format!(
-            "a write to {name:?} was acknowledged and the key was never read back; `Load::read_back` must \
-             call `Client::read_back` or `Client::read_back_failed` for every key that was written"
+            "a write to {name:?} was acknowledged and the key was never read back; \
+             `WorkloadRun::read_back` must call `Client::record_read_back` or \
+             `Client::record_failed_read_back` for every key that was written"
         );
         evidence.with_test_mistake(TestMistakeKind::NoReadBack, text)
     }
