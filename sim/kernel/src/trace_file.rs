@@ -1,4 +1,5 @@
-//! Trace files, which `run --keep-trace` writes and `diff` reads: one line of JSON per entry of the digest.
+//! Trace files, which `run --keep-trace` writes and `diff` reads: one line of JSON per entry of the
+//! digest.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -12,7 +13,7 @@ use crate::error::Error;
 use crate::files::write_atomically;
 use crate::json;
 
-/// The JSON representation of an [`DigestEntry`].
+/// The JSON representation of a [`DigestEntry`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TraceLine {
     n: u64,

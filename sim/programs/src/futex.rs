@@ -201,9 +201,11 @@ pub fn abandon(machine: &Machine, thread: &Thread) {
     }
 }
 
-/// What the word of a lock with an owner says: whose it is, that somebody waits, and that its owner died.
+/// The bits of a futex word that hold the tid of the lock's owner.
 const OWNER: u32 = 0x3fff_ffff;
+/// The bit of a futex word that is set if the lock has waiters.
 const WAITED_FOR: u32 = 0x8000_0000;
+/// The bit of a futex word that is set if the lock's owner died.
 const OWNER_DIED: u32 = 0x4000_0000;
 
 /// The word of a lock with an owner becomes the thread's number, if it was nobody's.

@@ -101,8 +101,9 @@ pub fn ask(call: &Call, socket: &Arc<Socket>, data: &[u8]) -> Outcome {
     Ok(data.len() as i64)
 }
 
-/// The length of the name in an `ifreq`, and of the whole.
+/// The length of the name in an `ifreq`.
 const NAME: usize = 16;
+/// The size of an `ifreq`.
 const REQUEST: usize = 40;
 
 /// What `ioctl` says of an interface that is named, or of all of them; `None`: it is no such question.

@@ -39,9 +39,9 @@ calls! {
     SYS_waitid => waitid,
 }
 
-/// Entries of the vector that the kernel hands to a new program: the address of 16 random bytes, and of the
-/// page that tells time. Source: elf.h.
+/// The auxiliary vector entry that holds the address of 16 random bytes. Source: elf.h.
 const AT_RANDOM: u64 = 25;
+/// The auxiliary vector entry that holds the address of the vDSO. Source: elf.h.
 const AT_SYSINFO_EHDR: u64 = 33;
 
 /// Starts the host's first process and has it become its program.

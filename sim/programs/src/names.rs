@@ -17,8 +17,9 @@ pub enum Kind {
 
 /// What separates a link from its target.
 const LINK: char = '\u{1}';
-/// What a socket and a pipe have in the place of a mode.
+/// What a socket's stored name has in place of a mode.
 const SOCKET: &str = "socket";
+/// What a pipe's stored name has in place of a mode.
 const PIPE: &str = "pipe";
 
 impl Kind {

@@ -1,5 +1,5 @@
-//! The output of `judge`: a line of JSON per history, or a table followed by the operations around each
-//! violation.
+//! The output of `judge`: a line of JSON per history, or a table followed by the operations around
+//! each violation.
 
 mod details;
 mod json;

@@ -6,16 +6,17 @@
 //!
 //! # Example
 //!
-//! A [`layout::Layout`] is built once, and rendered both as terminal text and as HTML:
+//! A [`layout::ReportDocument`] is built once, and rendered both as terminal text and as HTML:
 //!
 //! ```no_run
-//! use report::layout::{Layout, Part};
-//! use report::terminal::Paint;
+//! use report::layout::{ReportDocument, SectionPart};
+//! use report::terminal::ColourMode;
 //!
-//! let mut layout = Layout::new("Election timeouts");
-//! layout.section("Result", [Part::Text("A timeout of 1 s is stable.".to_string())]);
-//! print!("{}", layout.text(Paint::stdout()));
-//! layout.write(std::path::Path::new("timeouts.html"))?;
+//! let mut document = ReportDocument::new("Election timeouts");
+//! let text = SectionPart::Text("A timeout of 1 s is stable.".to_string());
+//! document.add_section("Result", [text]);
+//! print!("{}", document.render_text(ColourMode::for_stdout()));
+//! document.write_html(std::path::Path::new("timeouts.html"))?;
 //! # Ok::<(), kernel::error::Error>(())
 //! ```
 

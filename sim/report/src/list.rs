@@ -1,5 +1,5 @@
-//! The output of `list`: every name that the registry and the library know. In the text, a check that takes
-//! an argument is followed by `(..)`.
+//! The output of `list`: every name that the registry and the library know. In the text, a check
+//! that takes an argument is followed by `(..)`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -44,8 +44,8 @@ const COLOUR_ESCAPES: [&str; 6] =
     ["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[33m", "\x1b[1;31m"];
 
 /// Escapes text so that neither a terminal nor a CI runner interprets it. Control characters become
-/// escapes such as `\u001b`, except for newlines, tabs and the colours of [`ColourMode`]. So does the
-/// first character of a workflow command: `::` at the start of a line, or `##[` and `##vso[`
+/// escapes such as `\u001b`, except for newlines, tabs and the colours of [`ColourMode`]. So does
+/// the first character of a workflow command: `::` at the start of a line, or `##[` and `##vso[`
 /// anywhere. Inside a JSON string, these escapes decode to the original text.
 fn escape_controls(text: &str, paint: ColourMode) -> Cow<'_, str> {
     let mut escaped = String::new();

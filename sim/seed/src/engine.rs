@@ -76,12 +76,13 @@ pub(crate) struct EngineConfig {
     pub read_back_check: Option<String>,
     pub final_fault: FinalFault,
     pub operation_mask: Arc<Mask>,
-    /// `limits.polls` and `limits.memory`.
+    /// The scenario's `limits.polls`.
     pub polls_max: u64,
+    /// The scenario's `limits.memory`.
     pub memory_bytes_max: u64,
     pub stop_at: Option<Time>,
-    /// The branch point, if any. Plan entries from index `first_branch_entry` on are armed only at that
-    /// point.
+    /// The branch point, if any. Plan entries from index `first_branch_entry` on are armed only at
+    /// that point.
     pub branch: Option<Branch>,
     pub first_branch_entry: usize,
     /// When to take a snapshot of the world's state and end the run. `Time::MAX` means at the run's

@@ -98,8 +98,8 @@ pub struct TestMistake {
 pub enum TestMistakeKind {
     /// A client printed something that cannot be judged. The run is `unknown`.
     ClientOutput,
-    /// No client succeeded. The seed is run again without faults, and if no client succeeds then either,
-    /// the run is `vacuous` whatever else failed.
+    /// No client succeeded. The seed is run again without faults, and if no client succeeds then
+    /// either, the run is `vacuous` whatever else failed.
     Setup,
     /// A client did not read back what it had written. The run is `vacuous`.
     NoReadBack,

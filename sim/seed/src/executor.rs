@@ -63,8 +63,8 @@ pub(crate) fn run_to_completion(
     (world, history, *report)
 }
 
-/// Whether a host task ever waited for a madsim timer. madsim does not show its pending timers, so this
-/// fires them, which is only possible after the run.
+/// Whether a host task ever waited for a madsim timer. madsim does not show its pending timers, so
+/// this fires them, which is only possible after the run.
 fn any_task_used_madsim_timer(runtime: &Runtime) -> bool {
     fire_all_timers(runtime);
     RUN_QUEUE.with_borrow(RunQueue::woken_by_madsim)

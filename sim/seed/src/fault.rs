@@ -18,8 +18,8 @@ pub use disks::{CorruptionSpec, DamageVisibility, IoFaultKind};
 pub trait Fault: Send + Sync {
     /// Injects the fault on `hosts`. Returns a short description for the timeline.
     fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String;
-    /// Runs a follow-up action that was scheduled with `FaultControl::schedule_follow_up`, with the number given
-    /// there. Called only while the fault is active.
+    /// Runs a follow-up action that was scheduled with `FaultControl::schedule_follow_up`, with the
+    /// number given there. Called only while the fault is active.
     fn again(&self, _control: &mut FaultControl<'_>, _hosts: &[usize], _number: u64) {}
     /// Undoes the fault, when its duration has elapsed or at the heal.
     fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]);

@@ -74,7 +74,7 @@ pub fn read_known_failures(path: &Path) -> Result<BTreeSet<FailureKindKey>, Erro
     lines.map(|(number, line)| parse_line(line).map_err(|why| line_error(number, why))).collect()
 }
 
-/// Serialises kinds in the format that [`read`] parses.
+/// Serialises kinds in the format that [`read_known_failures`] parses.
 pub fn format_known_failures<'a>(kinds: impl IntoIterator<Item = &'a FailureKindKey>) -> String {
     kinds.into_iter().map(crate::json::to_json_line).collect()
 }

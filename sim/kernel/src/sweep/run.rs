@@ -235,11 +235,11 @@ impl OpenSweep<'_> {
         SweepHandle(self.state.clone())
     }
 
-    /// Runs the missing seeds until all have finished or `stop` returns true. Every finished seed is stored,
-    /// even if an error ends the sweep.
+    /// Runs the missing seeds until all have finished or `stop` returns true. Every finished seed
+    /// is stored, even if an error ends the sweep.
     ///
-    /// The `observer` runs while the state is locked, so it must not call [`SweepHandle::finish`]. To end the
-    /// sweep, it sets a flag that `stop` reads.
+    /// The `observer` runs while the state is locked, so it must not call [`SweepHandle::finish`].
+    /// To end the sweep, it sets a flag that `stop` reads.
     pub fn run(
         self,
         stop: ShouldStopFn<'_>,

@@ -1,9 +1,9 @@
 //! Aggregates the results of many seeds. New and stored results are treated the same, so a resumed
 //! sweep has the same summary as an uninterrupted one.
 //!
-//! An `unknown_verdicts` or `vacuous` seed is neither a pass nor a failure, but too many of either fail the
+//! An `unknown` or `vacuous` seed is neither a pass nor a failure, but too many of either fail the
 //! sweep (exit code 6). The upper bound on the failure rate counts only passes. A seed with a
-//! mistake in the test is a failure. So is a seed that could not be run at all, which is `unknown_verdicts`
+//! mistake in the test is a failure. So is a seed that could not be run at all, which is `unknown`
 //! and has no digest.
 //!
 //! For a scenario with `[shows]`, the required fraction of seeds must show the symptoms; a single
@@ -27,9 +27,9 @@ use crate::text::truncate_with_ellipsis;
 /// The maximum number of failing seeds that are listed individually.
 const LISTED_FAILURES_MAX: usize = 50;
 
-/// The maximum number of examples per group of failures, and the maximum length of each example's
-/// text.
+/// The maximum number of examples per group of failures.
 const EXAMPLES_MAX: usize = 20;
+/// The maximum length of each example's text, in characters.
 const EXAMPLE_CHARS_MAX: usize = 400;
 
 /// The maximum number of seeds listed as not showing the symptoms, or as inconclusive.
@@ -39,7 +39,7 @@ const LISTED_SEEDS_MAX: usize = 5;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct InconclusiveTolerance {
-    /// The fraction of seeds that may be `unknown_verdicts`. The default is 1%.
+    /// The fraction of seeds that may be `unknown`. The default is 1%.
     pub unknown_max: Ratio,
     /// The fraction of seeds that may be `vacuous`, rounded up to a whole seed. The default is 10%.
     pub vacuous_max: Ratio,
@@ -211,13 +211,13 @@ pub struct SweepTally {
     pub branch_and_seed_counts: (u64, u64),
     /// Whether time ran out before all seeds had started.
     pub ran_out_of_time: bool,
-    /// How often each `sometimes_counts` check was reached, by name.
+    /// How often each `sometimes` check was reached, by name.
     pub sometimes_counts: BTreeMap<String, SometimesCounts>,
     /// The totals for each kind of fault, by name.
     pub fault_counts: BTreeMap<String, FaultCounts>,
     /// The number of planned faults that did nothing, by kind of fault and reason.
     pub no_effect_faults: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The fractions of seeds that may be `unknown_verdicts` or `vacuous_count`.
+    /// The fractions of seeds that may be `unknown` or `vacuous`.
     pub tolerance: InconclusiveTolerance,
     /// The number of shards of the sweep; 0 if it is not sharded.
     shard_count: u64,
@@ -420,7 +420,7 @@ impl SweepTally {
         clean.then(|| 1.0 - 0.05f64.powf(1.0 / decided as f64))
     }
 
-    /// Returns whether the `unknown_verdicts` seeds exceed the tolerance.
+    /// Returns whether the `unknown` seeds exceed the tolerance.
     pub fn too_many_unknown(&self) -> bool {
         let limit = u128::from(self.tolerance.unknown_max.0);
         u128::from(self.unknown_verdicts.count) * 1_000_000 > limit * u128::from(self.seed_count)

@@ -23,8 +23,9 @@ const HTML_BYTES_MAX: usize = 1_990_000;
 /// The maximum number of faults drawn above the lanes. If there are more, the first and the last
 /// ones are kept.
 const DRAWN_FAULTS_MAX: usize = 400;
-/// The length limits of one message, and of the embedded terminal output.
+/// The maximum length of one message, in characters.
 const MESSAGE_CHARS_MAX: usize = 1_000;
+/// The maximum length of the embedded terminal output, in characters.
 const OUTPUT_CHARS_MAX: usize = 20_000;
 
 /// Renders the complete HTML document.

@@ -1,6 +1,6 @@
 //! Records a run as it executes: a size-limited [`RunRecording`] for the HTML report, a complete
-//! Perfetto trace, and a [`JepsenHistory`] of client operations for external checkers. The first two
-//! receive the simulator's observer events, and the time spans that `spans` derives from them.
+//! Perfetto trace, and a [`JepsenHistory`] of client operations for external checkers. The first
+//! two receive the simulator's observer events, and the time spans that `spans` derives from them.
 
 mod buffer;
 mod history;

@@ -380,7 +380,7 @@ impl SweepSummary<'_> {
         text
     }
 
-    /// Renders the `unknown_verdicts` and `vacuous` seeds: their number, the tolerated limit, and the reason
+    /// Renders the `unknown` and `vacuous` seeds: their number, the tolerated limit, and the reason
     /// for the first of each.
     fn render_inconclusive_seeds(&self, paint: ColourMode) -> String {
         let t = &self.tally;

@@ -54,7 +54,8 @@ impl UserObservations {
         Ok(observed)
     }
 
-    /// Compares the observations with `symptoms`. Fails if a metric's unit differs from its symptom's.
+    /// Compares the observations with `symptoms`. Fails if a metric's unit differs from its
+    /// symptom's.
     pub fn compare_with_symptoms(&self, symptoms: &[String]) -> Result<SymptomSimilarity, String> {
         let mut similarity = SymptomSimilarity::default();
         for text in symptoms {
@@ -82,7 +83,8 @@ impl UserObservations {
     }
 }
 
-/// The relevant fields of `run --format json`. The line may be written by hand, so any part may be missing.
+/// The relevant fields of `run --format json`. The line may be written by hand, so any part may be
+/// missing.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RunOutputJson {

@@ -71,7 +71,7 @@ impl<'a> ResultsDir<'a> {
         Ok(ResultsDir { path, is_check_only, outdated_file_count: 0, on_change })
     }
 
-    /// Writes a generated file or, with `check`, compares it with the existing one.
+    /// Writes a generated file or, if `is_check_only` is set, compares it with the existing one.
     pub fn write_or_compare(&mut self, file: &str, text: &str) -> Result<(), Error> {
         let path = self.path.join(file);
         let before = match fs::read_to_string(&path) {

@@ -44,7 +44,8 @@ fn hash_study_inputs(session: &Session, name: &str) -> Result<String, Error> {
     Ok(short_hash(text.as_bytes()))
 }
 
-/// Runs a study, and returns the name and contents of each of its files. Returns `None` if it was stopped.
+/// Runs a study, and returns the name and contents of each of its files. Returns `None` if it was
+/// stopped.
 fn generate_study_files(
     session: &Session,
     config: StudyConfig,
@@ -84,7 +85,8 @@ fn generate_study_files(
     Ok(Some([(format!("{name}.txt"), text)].into_iter().chain(maps).collect()))
 }
 
-/// Runs one study and writes its files, passing each path to `written`. Returns false if it was stopped.
+/// Runs one study and writes its files, passing each path to `written`. Returns false if it was
+/// stopped.
 pub fn update_study(
     session: &Session,
     config: StudyConfig,

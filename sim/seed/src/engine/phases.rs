@@ -23,8 +23,8 @@ use crate::ready::{RUN_QUEUE, RunQueue};
 use crate::workload::{Client, ClientFuture, WorkloadRun};
 use crate::world::{DiskEvent, EngineEvent, World};
 
-/// A branch discards `1 + number % SHUFFLES` values from the executor's generators, so that tasks
-/// interleave differently in each branch.
+/// A branch discards `1 + number % BRANCH_RNG_DISCARDS_MAX` values from the executor's generators,
+/// so that tasks interleave differently in each branch.
 const BRANCH_RNG_DISCARDS_MAX: u64 = 61;
 
 impl Engine {

@@ -94,8 +94,8 @@ async fn poll_runners(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
     }
 }
 
-/// How far the world's time may run ahead without consulting madsim's timers, which is slow. Only the first
-/// timer of a run can be noticeably late, and by less than madsim's resolution of 1 ms.
+/// How far the world's time may run ahead without consulting madsim's timers, which is slow. Only
+/// the first timer of a run can be noticeably late, and by less than madsim's resolution of 1 ms.
 fn max_clock_lead_ns(ready: &RunQueue) -> Time {
     if ready.woken_by_madsim() { 100 } else { 400_000 }
 }

@@ -27,7 +27,8 @@ pub(super) fn kill_node_tasks(handle: &Handle, node: NodeId) {
 pub(super) fn disable_net_and_fs(runtime: &Runtime, shared: RunHandle) {
     runtime.add_simulator::<FsSim>();
     runtime.add_simulator::<NetSim>();
-    // Without these records `connect("n2:7000")` would return a lookup error, which nodes retry forever.
+    // Without these records `connect("n2:7000")` would return a lookup error, which nodes retry
+    // forever.
     runtime.block_on(async {
         let net = NetSim::current();
         let world = shared.world();

@@ -33,7 +33,8 @@ mod spin;
 
 use spin::SpinDetector;
 
-/// Runs to the end. `first` is the paused node of direct mode. Returns the report and all nodes, paused.
+/// Runs to the end. `first` is the paused node of direct mode. Returns the report and all nodes,
+/// paused.
 pub(super) fn run_per_host_mode(
     runtime: &Runtime,
     first: NodeHandle,

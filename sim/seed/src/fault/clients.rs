@@ -1,7 +1,7 @@
-//! Fault actions on clients. A fault can request a change in a client's behaviour (an urge). Faults
-//! are independent of workloads, so the workload decides whether and how to follow it
-//! (`workload::Client::urge`). Each request is recorded under its plan entry and withdrawn under
-//! the same entry.
+//! Fault actions on clients. A fault can request a change in a client's behaviour (a retry hint).
+//! Faults are independent of workloads, so the workload decides whether and how to follow it
+//! (`workload::Client::use_retry_hints`). Each request is recorded under its plan entry and
+//! withdrawn under the same entry.
 
 use host::unit::Ratio;
 
@@ -32,7 +32,7 @@ impl FaultControl<'_> {
         self.set_retry_hint(host, urge)
     }
 
-    /// Withdraws this fault's `urge` requests from all clients.
+    /// Withdraws this fault's `set_retry_hint` requests from all clients.
     pub fn clear_retry_hints(&mut self) {
         for host in self.world.env.hosts.client_indices() {
             self.world.env.faults.end_retry_hint(host, self.plan_entry_index);

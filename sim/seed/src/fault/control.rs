@@ -59,7 +59,7 @@ impl FaultControl<'_> {
         }
     }
 
-    /// Schedules a call to `Fault::again`, `writeback_after_ns` after this action, unless the fault has ended
+    /// Schedules a call to `Fault::again`, `after_ns` after this action, unless the fault has ended
     /// by then. `number` keys that call's random streams, so use each number only once.
     pub fn schedule_follow_up(&mut self, after_ns: Time, number: u64) {
         self.follow_ups.push((after_ns, number));

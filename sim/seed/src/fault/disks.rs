@@ -156,8 +156,8 @@ impl FaultControl<'_> {
         self.snapshot_disk(host)
     }
 
-    /// Cuts the host's power and reboots it with the disk that this fault saved with `snapshot_disk`.
-    /// Does nothing if there is no copy.
+    /// Cuts the host's power and reboots it with the disk that this fault saved with
+    /// `snapshot_disk`. Does nothing if there is no copy.
     pub fn restore_disk(&mut self, host: usize) {
         if let Some(files) = self.world.storage.disk_mut(host).take_backup(self.plan_entry_index) {
             self.world.replace_disk(host, Some(files));

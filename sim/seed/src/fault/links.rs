@@ -1,5 +1,5 @@
 //! Fault actions on links, the directed paths between two hosts. Each action is recorded under its
-//! plan entry, and ending a fault undoes only that entry's actions. The model is `model::link_model`.
+//! plan entry, and ending a fault undoes only that entry's actions. The model is `model::link`.
 
 use host::unit::{Rate, Ratio};
 
@@ -45,7 +45,7 @@ impl FaultControl<'_> {
         self.blackhole_connections(from, to)
     }
 
-    /// Undoes this fault's `forget_connections`.
+    /// Undoes this fault's `blackhole_connections`.
     pub fn unblackhole_connections(&mut self, from: usize, to: usize) {
         self.world.network.end_middlebox_fault(
             &mut self.world.env,
@@ -93,7 +93,7 @@ impl FaultControl<'_> {
         self.world.network.link_model((from, to)).law.latency.sample_ns(1 << 63)
     }
 
-    /// Adds `extra_latency_ns` of latency to messages from `from` to `to` and caps the link at `bandwidth`
+    /// Adds `adds_ns` of latency to messages from `from` to `to` and caps the link at `bandwidth`
     /// (zero leaves it unchanged). If several faults overlap, the latencies add up and the lowest
     /// bandwidth applies.
     pub fn slow_link(&mut self, from: usize, to: usize, adds_ns: u64, bandwidth: Rate) {

@@ -30,8 +30,8 @@ pub struct HostClock {
     mono_at_start_ns: u64,
     /// A correct wall clock's reading at virtual time zero.
     wall_at_start_ns: u64,
-    /// The virtual time of the last change of drift. `anchor_mono_ns` and `anchor_mono_fraction` (in millionths of a
-    /// nanosecond) are the monotonic clock's reading at that time.
+    /// The virtual time of the last change of drift. `anchor_mono_ns` and `anchor_mono_fraction`
+    /// (in millionths of a nanosecond) are the monotonic clock's reading at that time.
     anchor_time: Time,
     anchor_mono_ns: u64,
     anchor_mono_fraction: u64,

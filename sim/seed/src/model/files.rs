@@ -77,7 +77,7 @@ pub struct Files {
     /// The journal position up to which directory fsyncs have falsely reported success.
     falsely_acked_seq: u64,
     next_file_no: FileNo,
-    /// The damage that has become visible since the last `take_toll`.
+    /// The damage that has become visible since the last `take_damage_report`.
     pending_damage_report: DamageReport,
     /// Whether any file has a range that is unreadable or differs from what was acknowledged as
     /// durable.

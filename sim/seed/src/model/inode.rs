@@ -234,7 +234,7 @@ impl Inode {
         }
     }
 
-    /// Applies a power loss. The first `kept` of the `dirty` bytes survive, rounded down to the end
+    /// Applies a power loss. The first `kept` of the `dirty_bytes` survive, rounded down to the end
     /// of a change or, within a change, to a sector boundary. `tear` then decides the outcome of
     /// each surviving sector. Returns the number of bytes kept, all of which are now durable.
     pub fn power_loss(&mut self, kept: u64, tear: Option<&mut SectorTearing<'_>>) -> u64 {

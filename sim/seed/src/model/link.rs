@@ -1,9 +1,9 @@
 //! A directed link between two hosts: latency quantiles, bandwidth, loss and partitions.
 //!
-//! Messages queue for the bandwidth (`busy_until`) and then travel for a sampled latency. On a stream,
-//! loss appears as delay, as in TCP: each consecutive loss costs one retransmission timeout, which
-//! doubles up to a maximum. No message overtakes its predecessor. A retransmission after a fault's
-//! planned end is not affected by that fault. A datagram can be lost or reordered.
+//! Messages queue for the bandwidth (`busy_until`) and then travel for a sampled latency. On a
+//! stream, loss appears as delay, as in TCP: each consecutive loss costs one retransmission
+//! timeout, which doubles up to a maximum. No message overtakes its predecessor. A retransmission
+//! after a fault's planned end is not affected by that fault. A datagram can be lost or reordered.
 //!
 //! A partitioned link is a black hole: a datagram is dropped, and a stream's message is held until
 //! the simulator retries after `retry_delay`. Partitions nest, so two overlapping faults heal

@@ -30,9 +30,9 @@ pub(crate) struct RevealedDamage {
     pub causing_plan_entries: Vec<usize>,
 }
 
-/// A range whose contents differ from what was acknowledged as durable. `repair_log_position` is the log
-/// position just after the change that overwrote it, if any. Until that change is durable, a power
-/// loss may bring the corruption back.
+/// A range whose contents differ from what was acknowledged as durable. `repair_log_position` is
+/// the log position just after the change that overwrote it, if any. Until that change is durable,
+/// a power loss may bring the corruption back.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CorruptRange {
     pub start_offset: u64,
