@@ -5,8 +5,9 @@
 //! because a muted run continues and may hit other consequences of the bug, and ends sooner if an
 //! `eventually` check is muted.
 //!
-//! At least one seed in `limit` must catch the bug. A search that finds none in `limit` seeds must
-//! find two in twice as many, and so on, which distinguishes bad luck from a weaker scenario.
+//! At least one seed in `max_seeds_per_catch` must catch the bug. A search that finds none in
+//! `max_seeds_per_catch` seeds must find two in twice as many, and so on, which distinguishes bad
+//! luck from a weaker scenario.
 //!
 //! `sim/regenerate` records in `seeds.txt` a seed that isolates each check. A normal run tests that
 //! seed, and searches only if it misses the bug. With `WAVETANK_SEARCH_PLANTS=1`, as in
@@ -26,7 +27,7 @@ use crate::{program, seeds, update};
 
 /// The number of seeds in each step of a search.
 const SEEDS_PER_SEARCH_STEP: u64 = 4;
-/// A search gives up after `limit` times this many seeds.
+/// A search gives up after `max_seeds_per_catch` times this many seeds.
 const SEARCH_BUDGET_FACTOR: u64 = 5;
 /// The check name under which a stopped node is reported.
 const KERNEL_CHECK: &str = "kernel";

@@ -1,8 +1,9 @@
 //! Seeds that tests and the manual need for a particular property, recorded by name in `seeds.txt`.
 //!
-//! One test defines the property with [`find`]. A normal run checks the recorded seed and does not search.
-//! Update mode keeps the recorded seed if it still has the property, and otherwise records the first
-//! candidate that has it. Other tests use the seed through [`get`].
+//! One test defines the property with [`seed_with_property`]. A normal run checks the recorded seed
+//! and does not search. Update mode keeps the recorded seed if it still has the property, and
+//! otherwise records the first candidate that has it. Other tests use the seed through
+//! [`recorded_seed`].
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -53,7 +54,8 @@ pub fn record_seed(name: &str, seed: u64) {
     });
 }
 
-/// Returns the seed named `name` after checking that it has `property`. Only update mode tries `candidates`.
+/// Returns the seed named `name` after checking that it has `property`. Only update mode tries
+/// `candidates`.
 ///
 /// Restrict `property` to conditions that depend on chance, and afterwards assert what must hold
 /// for any such seed. Otherwise the search would skip the seeds that expose a bug.

@@ -1,5 +1,6 @@
 //! Update mode: with `UPDATE=1`, tests rewrite the generated files that they otherwise compare.
-//! `sim/regenerate` runs those tests in the right order, and selects them by a marker in their names.
+//! `sim/regenerate` runs those tests in the right order, and selects them by a marker in their
+//! names.
 
 use std::fs;
 use std::path::Path;

@@ -354,8 +354,8 @@ impl CommonProducerParams {
             .then(|| format!("no record for the topic `{topic}` was {what}"))
     }
 
-    /// Registers the start of a producer's workload, for [`CommonProducerParams::untested_reason`] and for the topic's
-    /// consumers.
+    /// Registers the start of a producer's workload, for [`CommonProducerParams::untested_reason`]
+    /// and for the topic's consumers.
     pub(crate) fn register_producer_start(&self, client: &Client, written: &SharedTopicWrites) {
         client.declare_topic(&self.topic.0);
         written.successes.record_client_start(client);

@@ -21,8 +21,9 @@ use crate::common::values::ValueContent;
 
 /// The length of a value's header, which holds the writer id and the record number.
 pub(crate) const VALUE_HEADER_LEN: u64 = 16;
-/// The bit positions of the partition and of the content kind within a record number.
+/// The bit position of the partition within a record number.
 const PARTITION_SHIFT: u32 = 40;
+/// The bit position of the content kind within a record number.
 const CONTENT_KIND_SHIFT: u32 = 60;
 /// The bit position of the producer's index within a writer id.
 const PRODUCER_SHIFT: u32 = 32;

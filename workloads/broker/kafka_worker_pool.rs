@@ -37,8 +37,9 @@ use crate::broker::v8::{self, V8Heap};
 use crate::common::per_run::PerRunWorkload;
 use crate::common::values::ValueContent;
 
-/// The maximum number of workers in a pool. They all share the V8 helper threads in `V8_HELPER_THREADS`.
+/// The maximum number of workers in a pool.
 const MAX_WORKERS: u64 = 64;
+/// The V8 helper threads, which all workers of a pool share.
 const V8_HELPER_THREADS: [&str; 4] = ["v8_1", "v8_2", "v8_3", "v8_4"];
 static WORKER_NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| (1..=MAX_WORKERS).map(|n| format!("worker{n}")).collect());
@@ -103,9 +104,9 @@ host::settings! {
     }
 }
 
-/// The maximum pause before a retry. `UNLIMITED_DELIVERY_TIMEOUT` is the delivery timeout, for which kafkajs has no
-/// option.
+/// The maximum pause before a retry.
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// The delivery timeout, for which kafkajs has no option.
 const UNLIMITED_DELIVERY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub const ABOUT: &str =

@@ -10,20 +10,23 @@
 //! when many objects survive. Source: `node --trace-gc` with kafkajs 2.2.4 on Node.js 20, for sends
 //! of 1,000 to 100,000 records of 37 bytes.
 
-/// The bytes freed by one young-generation collection, and the garbage that kafkajs leaves per
-/// record.
+/// The bytes freed by one young-generation collection.
 const YOUNG_GEN_BYTES: u64 = 15_000_000;
+/// The bytes of garbage that kafkajs leaves per record.
 const GARBAGE_BYTES_PER_RECORD: u64 = 9_000;
-/// The off-heap growth in bytes that triggers a full collection, and the off-heap bytes per record.
+/// The off-heap growth in bytes that triggers a full collection.
 const FULL_GC_OFF_HEAP_BYTES: u64 = 64 << 20;
+/// The off-heap bytes per record.
 const OFF_HEAP_BYTES_PER_RECORD: u64 = 1_800;
-/// The live heap bytes of an idle worker, and the additional live bytes per record of its `send`.
+/// The live heap bytes of an idle worker.
 const IDLE_LIVE_BYTES: u64 = 6_000_000;
+/// The additional live heap bytes per record of a worker's `send`.
 const LIVE_BYTES_PER_RECORD: u64 = 240;
-/// The memory use of a Node.js process: the base, the addition per worker, and the addition per
-/// record being sent.
+/// The base memory use of a Node.js process.
 pub(crate) const PROCESS_BASE_BYTES: u64 = 55_000_000;
+/// The additional memory use of a Node.js process per worker.
 pub(crate) const PROCESS_BYTES_PER_WORKER: u64 = 10_000_000;
+/// The additional memory use of a Node.js process per record being sent.
 pub(crate) const PROCESS_BYTES_PER_RECORD: u64 = 1_000;
 
 /// The garbage collections that are due after encoding records.

@@ -1,7 +1,7 @@
-//! Tracks whether any client of a workload succeeded, for `Load::untested`. A workload without a
-//! success has tested nothing. This is not reported if faults had an effect in the run, because
-//! they occasionally starve a single workload of a swarm. `min_acks` catches a run in which they
-//! starve all workloads.
+//! Tracks whether any client of a workload succeeded, for `WorkloadRun::untested`. A workload
+//! without a success has tested nothing. This is not reported if faults had an effect in the run,
+//! because they occasionally starve a single workload of a swarm. `min_acks` catches a run in which
+//! they starve all workloads.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -57,8 +57,9 @@ pub const ABOUT: &str = "Clients write and read keys of a Redis, memcached or HT
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
 const RECOVERY_WAIT_MIN: Duration = Duration::from_secs(30);
-/// A client reports at most `REPORTED_ERRORS_MAX` distinct errors, of at most `ERROR_CHARS_MAX` characters.
+/// The maximum number of distinct errors that a client reports.
 const REPORTED_ERRORS_MAX: usize = 5;
+/// The maximum length of a reported error, in characters.
 const ERROR_CHARS_MAX: usize = 160;
 
 pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {

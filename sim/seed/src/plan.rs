@@ -129,8 +129,8 @@ pub enum WhenSpec {
         word: String,
         /// The host whose events count, or `None` for any host.
         on: Option<String>,
-        /// The range from which the triggering occurrence (1 = first) is sampled, or `(EACH, EACH)`
-        /// for every occurrence.
+        /// The range from which the triggering occurrence (1 = first) is sampled, or
+        /// `(EACH_OCCURRENCE, EACH_OCCURRENCE)` for every occurrence.
         nth: (u64, u64),
         /// The delay between the event and the fault.
         after: DurationRange,

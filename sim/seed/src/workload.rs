@@ -2,7 +2,8 @@
 //!
 //! A workload runs an async function for each client. It uses the node's client library and is
 //! independent of the faults. Each client records its requests and responses as events on its own
-//! host. A [`Workload`] creates a new [`WorkloadRun`] for each run, so no state carries over between runs.
+//! host. A [`Workload`] creates a new [`WorkloadRun`] for each run, so no state carries over
+//! between runs.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -106,8 +107,8 @@ pub struct Client {
     pub(crate) host_index: usize,
 }
 
-/// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could never
-/// make progress.
+/// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could
+/// never make progress.
 #[derive(Clone, Copy)]
 pub struct RunInspector(RunHandle);
 
@@ -125,8 +126,8 @@ impl RunInspector {
 
 impl Client {
     /// Creates a client for a real host, where only one workload runs. It skips no operations and
-    /// gets no retry hints. A workload that waits for another host's [`event`](Client::wait_for_event)
-    /// cannot run on a real host.
+    /// gets no retry hints. A workload that waits for another host's event
+    /// ([`Client::wait_for_event`]) cannot run on a real host.
     pub fn real(host: Host, members: Members, number: u64) -> Client {
         let skipped_ops = Arc::default();
         let shared = RunHandle::unstarted();
@@ -152,7 +153,8 @@ impl Client {
         self.use_retry_hints()
     }
 
-    /// Returns a handle for use in [`WorkloadRun::untested`]. A client's behaviour must not depend on it.
+    /// Returns a handle for use in [`WorkloadRun::untested`]. A client's behaviour must not depend
+    /// on it.
     pub fn run_inspector(&self) -> RunInspector {
         RunInspector(self.shared)
     }

@@ -1,7 +1,7 @@
 //! The systems whose settings `tune` can recommend. Wavetank's store is always what is simulated.
-//! Each [`TunableSystem`] describes how to configure the store to resemble it, which settings it allows,
-//! how they are written, what its developers advise, and how its code differs from the store. Each
-//! module names the source that it is based on.
+//! Each [`TunableSystem`] describes how to configure the store to resemble it, which settings it
+//! allows, how they are written, what its developers advise, and how its code differs from the
+//! store. Each module names the source that it is based on.
 //!
 //! Not supported: running those systems themselves.
 

@@ -98,7 +98,8 @@ impl World {
         self.env.now()
     }
 
-    /// The bytes that count towards `limits.memory`: file contents, buffered messages and the trace.
+    /// The bytes that count towards `limits.memory`: file contents, buffered messages and the
+    /// trace.
     pub(crate) fn memory_usage_bytes(&self) -> u64 {
         self.network.buffered_bytes() + self.env.stats.trace_bytes() + self.storage.memory_bytes()
     }

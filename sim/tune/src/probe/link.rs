@@ -26,6 +26,7 @@ const PROBE_TRAFFIC_CLASS: IoClass = IoClass("probe");
 const BULK_MESSAGE_BYTES: u64 = 256 << 10;
 /// The timeout for connecting and for the first response. `IO_TIMEOUT` applies after that.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for each send and receive on an established connection.
 const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Appends the default port to `input`, unless it already has a port.

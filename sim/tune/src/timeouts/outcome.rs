@@ -1,4 +1,5 @@
-//! The result of a search. Nothing in it depends on wall clocks, so the same seeds give the same output.
+//! The result of a search. Nothing in it depends on wall clocks, so the same seeds give the same
+//! output.
 
 use std::path::PathBuf;
 

@@ -45,7 +45,7 @@ pub struct TuneConfig {
     /// The number of worker processes.
     pub jobs: usize,
     /// The parent directory, in which each distinct set of inputs gets a subdirectory. The default
-    /// is under [`Session::state`].
+    /// is under [`Session::state_dir`].
     pub parent_dir: Option<PathBuf>,
 }
 

@@ -1,6 +1,6 @@
 //! Evaluates settings for a case. Each of the case's scenarios becomes a study with one cell per
-//! setting, and the metrics of its seeds are combined into a [`TimingEvaluation`]. A run in which no leader is
-//! ever elected counts as unstable, like one with an election.
+//! setting, and the metrics of its seeds are combined into a [`TimingEvaluation`]. A run in which
+//! no leader is ever elected counts as unstable, like one with an election.
 //!
 //! Runs without faults are long and vary little, so they use an eighth of the seeds.
 
@@ -83,8 +83,8 @@ pub struct TimingEvaluation {
     pub write_p99_ms: Option<SummaryStatistics>,
     /// Whether the cluster sustained the requested write rate.
     pub sustains_write_rate: bool,
-    /// The result of each test, in the order of [`TuningTarget::test_conditions`]. The election after a crash does
-    /// not count as needless.
+    /// The result of each test, in the order of [`TuningTarget::test_conditions`]. The election
+    /// after a crash does not count as needless.
     pub condition_results: Vec<ConditionResult>,
 }
 

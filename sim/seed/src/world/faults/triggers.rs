@@ -24,7 +24,8 @@ pub struct Trigger {
     pub word: String,
     /// The host on which the event must occur, or `None` for any host.
     pub on: Option<usize>,
-    /// The number of occurrences left until the fault fires. `EACH_OCCURRENCE` is never decremented.
+    /// The number of occurrences left until the fault fires. `EACH_OCCURRENCE` is never
+    /// decremented.
     pub left: u64,
     /// The delay between the event and the fault.
     pub after: Time,

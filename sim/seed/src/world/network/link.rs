@@ -38,7 +38,8 @@ pub(crate) enum MessageFaultKind {
     /// One byte of each affected message changes. The link layer's checksum detects the fraction
     /// `detected_fraction` of these.
     Corrupt { fraction: Ratio, detected_fraction: Ratio },
-    /// Affected messages of one class are dropped. `class_id` is an id from `Network::intern_message_class`.
+    /// Affected messages of one class are dropped. `class_id` is an id from
+    /// `Network::intern_message_class`.
     Drop { class_id: usize, fraction: Ratio },
 }
 

@@ -54,7 +54,8 @@ pub(crate) struct Scheduler {
     current_task: Option<u64>,
     /// The address of the current task's waker, or 0 between polls.
     current_waker_addr: usize,
-    /// The futures of ended tasks. Their `Drop` is node code, so it must not run while the world is borrowed.
+    /// The futures of ended tasks. Their `Drop` is node code, so it must not run while the world is
+    /// borrowed.
     discarded_futures: Vec<TaskFuture>,
 }
 
@@ -333,8 +334,8 @@ impl Scheduler {
         self.host_tasks[host].live_ids.remove(&id);
     }
 
-    /// Moves the future of a cancelled task to `discarded_futures`, and wakes the task one last time. If
-    /// the task is being polled, its future is dropped at that last wake-up instead.
+    /// Moves the future of a cancelled task to `discarded_futures`, and wakes the task one last
+    /// time. If the task is being polled, its future is dropped at that last wake-up instead.
     pub(super) fn discard_task(&mut self, id: u64) {
         self.discarded_futures.extend(self.tasks[id as usize].take_future());
         RunnerId::for_task(id).wake();

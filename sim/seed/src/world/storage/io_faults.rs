@@ -30,7 +30,7 @@ pub(super) const SECTOR_BYTES: u64 = 512;
 /// affected.
 ///
 /// This enum is released and exhaustive, so a new kind of fault needs a separate method on
-/// `Control`.
+/// `FaultControl`.
 #[derive(Clone, Copy, Debug)]
 pub enum IoFaultKind {
     /// Reads fail.

@@ -176,8 +176,8 @@ impl Storage {
         ticket
     }
 
-    /// Reads `len` bytes at `offset`. A `direct` read goes to the device even if the file is cached, as with
-    /// `O_DIRECT`.
+    /// Reads `len` bytes at `offset`. A `direct` read goes to the device even if the file is
+    /// cached, as with `O_DIRECT`.
     pub fn submit_read(
         &mut self,
         env: &mut Env,
