@@ -89,7 +89,8 @@ where
     })
 }
 
-/// Like `registry`, but also passes the node shared state in which to record its observations.
+/// Like `registry_with_node`, but also passes the node shared state in which to record its
+/// observations.
 pub fn recording_registry<S, F, R>(run: R) -> (&'static Registry, S)
 where
     S: Clone + Default + Send + Sync + 'static,

@@ -2,8 +2,8 @@
 //! repeated. `calibrate` runs them on a real host and writes their costs to a profile, so that
 //! results which depend on these costs are predicted rather than fitted.
 //!
-//! There are two inputs, both identical on every host. `text` is JSON events, which compress
-//! severalfold. `noise` is incompressible.
+//! There are two inputs, both identical on every host. `generate_json_events` produces text that
+//! compresses severalfold. `incompressible_bytes` produces noise that does not compress.
 //!
 //! Not measured: work outside this process (writing a log line to a file, or a batch to a socket)
 //! and cold caches.

@@ -25,8 +25,9 @@ use crate::wire::{self, RequestParseError};
 #[derive(Default)]
 struct RequestQueueState {
     requests: VecDeque<(QueuedRequest, u64)>,
-    /// The number and total size of the requests whose response has not been sent.
+    /// The number of requests whose response has not been sent.
     pending_requests: u64,
+    /// The total size of the requests whose response has not been sent.
     pending_bytes: u64,
     closed: bool,
 }

@@ -11,7 +11,7 @@
 //! not, the connection is closed.
 //!
 //! With `follower_apply` set to `grouped`, a response is appended to all logs and their fsyncs are
-//! awaited together. With `applies_serially`, each request fetches one batch of one partition, which is
+//! awaited together. With `serial`, each request fetches one batch of one partition, which is
 //! fsynced before the next request. A partition that the leader cannot serve yet backs off briefly
 //! while the others continue.
 //!
@@ -57,8 +57,9 @@ pub(crate) struct ReplicaFetcher {
     leader: i32,
     leader_addr: Option<Addr>,
     thread: Thread,
-    /// How long a fetch waits for records, and how much longer its response may take.
+    /// How long a fetch waits for records.
     max_wait: Duration,
+    /// How long a fetch's response may take beyond the wait for records.
     response_timeout: Duration,
     max_bytes: i32,
     applies_serially: bool,
@@ -72,7 +73,7 @@ pub(crate) struct ReplicaFetcher {
 struct FetchLoopState {
     /// The partitions that are backing off, and until when.
     backoff_until: BTreeMap<PartitionId, Mono>,
-    /// Counts fetches. In `applies_serially` mode it rotates which partition is requested first.
+    /// Counts fetches. In `serial` mode it rotates which partition is requested first.
     rotation_counter: usize,
 }
 

@@ -34,8 +34,9 @@ const DOCUMENTS_PER_BATCH: u64 = 1_000;
 const MAX_BATCH_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of attempts per batch.
 const MAX_INDEX_ATTEMPTS: u32 = 3;
-/// The backoff when the lock is busy, and the backoff when the log is busy.
+/// The backoff when the index lock is busy.
 const LOCK_BACKOFF: Duration = Duration::from_millis(50);
+/// The backoff when the log is busy.
 const BUSY_LOG_BACKOFF: Duration = Duration::from_millis(100);
 /// The index size as a percentage of the documents' size.
 const INDEX_SIZE_PERCENT: u64 = 30;
@@ -57,8 +58,9 @@ struct IndexerShared {
     host: Host,
     disk: Disk,
     thread: Thread,
-    /// The directories for segments and for lock files.
+    /// The directory for index segments.
     segment_dir: &'static str,
+    /// The directory for lock files.
     lock_dir: &'static str,
     log_queue_fill: Option<LogQueueFillFn>,
     pending_by_topic: Mutex<PendingByTopic>,

@@ -1,7 +1,7 @@
 //! The replication state of one partition on one broker: its role, the leader epoch, the ISR, each
 //! replica's end offset and the high watermark. This is a pure state machine: its methods take
-//! inputs and return `PartitionEffects`. All end offsets here are durable, except the leader's own log end
-//! offset.
+//! inputs and return `PartitionEffects`. All end offsets here are durable, except the leader's own
+//! log end offset.
 //!
 //! The high watermark is the minimum end offset of the ISR, including this broker, and never
 //! decreases within an epoch. A replica that is leaving the ISR counts until the controller
@@ -36,8 +36,8 @@ pub(crate) use effects::{EndOffsets, IsrProposal, PartitionEffects};
 struct FollowerProgress {
     /// The follower's durable end offset, or -1 before its first fetch in this epoch.
     end_offset: i64,
-    /// The broker epoch (registration) in which the follower reported `end_offset`. Within one broker
-    /// epoch, `end_offset` never decreases.
+    /// The broker epoch (registration) in which the follower reported `end_offset`. Within one
+    /// broker epoch, `end_offset` never decreases.
     broker_epoch: i64,
     /// When the follower was last known to be fully caught up.
     last_caught_up: Mono,

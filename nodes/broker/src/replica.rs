@@ -498,8 +498,8 @@ impl Replica {
         }
     }
 
-    /// The offset up to which followers may fetch. With `needs_two_followers`, the leader offers only
-    /// durable records.
+    /// The offset up to which followers may fetch. With `needs_two_followers`, the leader offers
+    /// only durable records.
     fn follower_fetch_limit(&self) -> i64 {
         if self.rules().needs_two_followers {
             self.log.durable_end_offset()

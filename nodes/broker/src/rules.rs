@@ -1,5 +1,5 @@
 //! Broker-wide replication settings and injected bugs. Both are read once at boot, because every
-//! request uses them. Per-topic settings are in `control::Settings`.
+//! request uses them. Per-topic settings are in `control::TopicOverrides`.
 
 use std::time::Duration;
 

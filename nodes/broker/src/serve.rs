@@ -1,6 +1,6 @@
-//! Request handling, in two steps. `begin_request` runs as soon as a request is read, and `respond`
-//! runs when the request is next in the connection's response order. Only Produce does any work in
-//! the first step: it appends its records.
+//! Request handling, in two steps. `begin_request` runs as soon as a request is read, and
+//! `build_response` runs when the request is next in the connection's response order. Only Produce
+//! does any work in the first step: it appends its records.
 //!
 //! Not supported: transactions. FindCoordinator returns an error code for them.
 

@@ -1,8 +1,8 @@
 //! Events that a grid node emits in addition to the Raft events. Some correspond to log lines of
-//! the system in the `datastreamer` report, which counts lines by logger. [`logger_and_severity`] returns their
-//! logger and severity. Startup warnings are harmless in that system and have separate events.
-//! Entries that a follower receives twice are a Raft event (`append_repeated`), which [`logger_and_severity`]
-//! also maps to a logger.
+//! the system in the `datastreamer` report, which counts lines by logger. [`logger_and_severity`]
+//! returns their logger and severity. Startup warnings are harmless in that system and have
+//! separate events. Entries that a follower receives twice are a Raft event (`append_repeated`),
+//! which [`logger_and_severity`] also maps to a logger.
 
 use std::any::Any;
 

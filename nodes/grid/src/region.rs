@@ -86,8 +86,8 @@ impl PageCache {
         &self.contents[file]
     }
 
-    /// The page contents of a file, mutably. Call `mark_dirty` first, so that a page's old contents can
-    /// be copied.
+    /// The page contents of a file, mutably. Call `mark_dirty` first, so that a page's old contents
+    /// can be copied.
     pub(crate) fn contents_mut(&mut self, file: usize) -> &mut PageContents {
         &mut self.contents[file]
     }

@@ -104,7 +104,7 @@ impl HeapPages {
         self.entry_count += 1;
     }
 
-    /// Returns the position in `pages` of the page that holds `entry`.
+    /// Returns the position in `page_numbers` of the page that holds `entry`.
     fn page_index(&self, entry: u64) -> usize {
         self.first_entry_by_page.partition_point(|first| *first <= entry) - 1
     }
@@ -113,7 +113,8 @@ impl HeapPages {
 /// The progress of building an index over existing rows.
 #[derive(Debug)]
 struct IndexBuildProgress {
-    /// The next batch to index. `batch_rows_left` holds the rest of the current batch in reverse order.
+    /// The next batch to index. `batch_rows_left` holds the rest of the current batch in reverse
+    /// order.
     next_batch: usize,
     batch_rows_left: Vec<u64>,
     /// The number of rows indexed so far, out of `total_rows`.
@@ -244,7 +245,8 @@ impl PartitionTable {
         self.next_row_to_place = if at + 1 == count { (batch + 1, 0) } else { (batch, at + 1) };
     }
 
-    /// Creates the secondary index. New rows are indexed on insert, and existing rows by `index_next_rows`.
+    /// Creates the secondary index. New rows are indexed on insert, and existing rows by
+    /// `index_next_rows`.
     pub(crate) fn create_index(&mut self, pages: &mut PageAccessor<'_>) {
         if self.secondary_index.is_none() {
             self.secondary_index =

@@ -28,11 +28,13 @@ enum RecordField {
 pub(super) struct ParsedRecord {
     /// The record's zero-based index in the batch.
     index: i32,
-    /// The record's offset and timestamp, relative to the batch's base values.
+    /// The record's offset, relative to the batch's base offset.
     pub(super) offset_delta: i64,
+    /// The record's timestamp, relative to the batch's base timestamp.
     pub(super) timestamp_delta: i64,
-    /// The byte ranges of the key and value in the decompressed payload, or `None` if null.
+    /// The byte range of the key in the decompressed payload, or `None` if null.
     pub(super) key_range: Option<Range<usize>>,
+    /// The byte range of the value in the decompressed payload, or `None` if null.
     pub(super) value_range: Option<Range<usize>>,
 }
 

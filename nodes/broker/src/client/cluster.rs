@@ -20,8 +20,9 @@ use super::{codes, groups, requests};
 use crate::PartitionId;
 use crate::channel::BrokerChannel;
 
-/// Timeouts for connecting and for a metadata response.
+/// The timeout for connecting to a broker.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for a metadata response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The mean backoff between requests. Each backoff is sampled between 0.5 and 1.5 times this value.
 const MEAN_BACKOFF: Duration = Duration::from_millis(100);

@@ -87,7 +87,8 @@ pub struct Consumer {
 /// A consumer's position in one partition.
 struct FetchPosition {
     leader: Option<i32>,
-    /// The next offset, or `Err` with `EARLIEST_TIMESTAMP` or `LATEST_TIMESTAMP` if it still has to be looked up.
+    /// The next offset, or `Err` with `EARLIEST_TIMESTAMP` or `LATEST_TIMESTAMP` if it still has to
+    /// be looked up.
     next_offset: Result<i64, i64>,
 }
 

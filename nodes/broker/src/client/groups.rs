@@ -37,11 +37,13 @@ use crate::PartitionId;
 use crate::channel::BrokerChannel;
 use crate::wire::{str_bytes, topic_name};
 
-/// The backoff between attempts to fetch a group's committed offsets, and the connect timeout.
+/// The backoff between attempts to fetch a group's committed offsets.
 const OFFSET_FETCH_BACKOFF: Duration = Duration::from_millis(50);
+/// The timeout for connecting to the coordinator.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The consumer protocol versions that this client uses.
+/// The version of the consumer protocol's subscription that this client uses.
 const SUBSCRIPTION_VERSION: i16 = 1;
+/// The version of the consumer protocol's assignment that this client uses.
 const ASSIGNMENT_VERSION: i16 = 0;
 
 /// The member id and generation that identify a member to its coordinator.

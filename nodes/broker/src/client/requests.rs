@@ -181,12 +181,13 @@ pub(crate) async fn init_producer_id(
     })
 }
 
-/// The special ListOffsets timestamps for the log start offset and the end offset.
+/// The special ListOffsets timestamp for the log start offset.
 pub(crate) const EARLIEST_TIMESTAMP: i64 = -2;
+/// The special ListOffsets timestamp for the end offset.
 pub(crate) const LATEST_TIMESTAMP: i64 = -1;
 
-/// Looks up offsets by timestamp, `EARLIEST_TIMESTAMP` or `LATEST_TIMESTAMP`. Returns the partition, error code and
-/// offset for each.
+/// Looks up offsets by timestamp, `EARLIEST_TIMESTAMP` or `LATEST_TIMESTAMP`. Returns the
+/// partition, error code and offset for each.
 pub(crate) async fn list_offsets(
     channel: BrokerChannel,
     wanted: Vec<(PartitionId, i64)>,

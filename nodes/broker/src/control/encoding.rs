@@ -97,7 +97,7 @@ pub(crate) fn encode_snapshot(image: &MetadataImage, groups: Option<Vec<u8>>) ->
     out.into()
 }
 
-/// Estimates the size of the output of `encode` without visiting the partitions.
+/// Estimates the size of the output of `encode_snapshot` without visiting the partitions.
 pub(crate) fn estimate_snapshot_size(image: &MetadataImage) -> u64 {
     let brokers = image.brokers.len() as u64;
     let topics = image.topics.len() as u64;

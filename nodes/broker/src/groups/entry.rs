@@ -88,15 +88,15 @@ coded! {
         /// Commits offsets. `committer` is the committing member's id and generation. A non-member
         /// (`None`) can commit only while the group is empty.
         3 CommitOffsets { group: PrefixedString, committer: Option<(PrefixedString, i32)>, offsets: CountedList<OffsetCommitRecord> }
-        /// Replaces the member `old_member_id` with a static member that rejoined under a new id. The
-        /// generation and the member's assignment do not change.
+        /// Replaces the member `old_member_id` with a static member that rejoined under a new id.
+        /// The generation and the member's assignment do not change.
         4 ReplaceMember { group: PrefixedString, generation: i32, old_member_id: PrefixedString, new_member: MemberMetadata }
         /// Deletes the group, if it has no members.
         5 DeleteGroup { group: PrefixedString }
         /// Deletes the group's committed offsets for these partitions.
         6 DeleteOffsets { group: PrefixedString, partitions: CountedList<(PrefixedString, u32)> }
-        /// Adds `elapsed_ms` to the idle time of every empty group, and deletes those that are idle for
-        /// longer than `max_idle_ms`.
+        /// Adds `elapsed_ms` to the idle time of every empty group, and deletes those that are idle
+        /// for longer than `max_idle_ms`.
         7 AgeEmptyGroups { elapsed_ms: u64, max_idle_ms: u64 }
     }
 }

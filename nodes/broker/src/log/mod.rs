@@ -62,7 +62,8 @@ pub(crate) enum LogNotification {
     RetentionEnabled,
 }
 
-/// The callback that receives a log's [`LogNotification`]. It must not hold a strong reference to the log.
+/// The callback that receives a log's [`LogNotification`]. It must not hold a strong reference to
+/// the log.
 pub(crate) type LogCallback = Arc<dyn Fn(LogNotification) + Send + Sync>;
 
 /// The offsets of an appended batch.

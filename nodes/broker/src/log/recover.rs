@@ -279,7 +279,8 @@ async fn make_last_segment_durable(
 ) -> io::Result<()> {
     let tail = file.read_at(known, segment.file_len - known).await?;
     file.make_durable(LOG_IO_CLASS, known, &tail).await?;
-    // Pages whose fsync failed are clean, so they may have been evicted since the segment was verified.
+    // Pages whose fsync failed are clean, so they may have been evicted since the segment was
+    // verified.
     let mut scan = SegmentScanner::new(file.clone(), segment.salt, known, segment.file_len);
     loop {
         match scan.next_item().await? {

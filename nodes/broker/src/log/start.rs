@@ -338,7 +338,8 @@ impl PartitionLog {
         rx.await.unwrap_or_else(|_| Err(io::Error::other("the log has ended")))
     }
 
-    /// Deletes all records and restarts the log at `base`. Must not run concurrently with `append`.
+    /// Deletes all records and restarts the log at `base`. Must not run concurrently with
+    /// `append_as_leader` or `append_as_follower`.
     ///
     /// # Errors
     /// `InvalidInput` if the log has records at or after `base`. Also fails if the log has failed

@@ -74,8 +74,9 @@ pub(crate) struct LogState {
     /// Tasks that wait for an offset to become durable.
     pub(crate) durability_waiters: Vec<(i64, oneshot::Sender<()>)>,
     memory_reservation: Option<Reservation>,
-    /// This log's usage of the broker's batch cache budget, and whether that budget is exceeded.
+    /// This log's usage of the broker's batch cache budget.
     cache_usage: Option<CacheUsage>,
+    /// Whether this log has pushed the broker's batch cache budget over its limit.
     cache_over_budget: bool,
 }
 

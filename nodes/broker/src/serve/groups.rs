@@ -223,7 +223,7 @@ async fn describe_one_group(broker: &Broker, id: GroupId, version: i16) -> Descr
     let out = out.with_group_id(id);
     match described {
         Err(why) => out.with_error_code(why.code()),
-        // Kafka reports an unknown group as `DeadEnd`.
+        // Kafka reports an unknown group as `Dead`.
         Ok(None) => out.with_group_state(StrBytes::from_static_str("Dead")),
         Ok(Some(found)) => {
             let members = found.members.iter().map(|(member, metadata)| {

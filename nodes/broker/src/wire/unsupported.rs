@@ -1,6 +1,6 @@
 //! Responses to requests with an unsupported version. An ApiVersions request that is too new gets
 //! the supported versions in the version 0 format. Versions that are advertised but not served (see
-//! `api`) are rejected in their own format, with `UNSUPPORTED_VERSION_CODE` for each requested topic or
+//! `api`) are rejected in their own format, with `UNSUPPORTED_VERSION` for each requested topic or
 //! partition. The response is built from the request and response schemas. Any other version gets
 //! no response, and the connection is closed.
 //!

@@ -1,6 +1,6 @@
 //! The coordinator's state for one member: its metadata, session expiry and pending requests. The
 //! session timeout runs from the member's last request, and is suspended while the member waits for
-//! a response. `Group` acts on expired sessions.
+//! a response. `ConsumerGroup` acts on expired sessions.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! The outputs of a group (responses and log entries) and the identity of a requester. These types
-//! are independent of the wire format. The requests themselves are methods of `Group`.
+//! are independent of the wire format. The requests themselves are methods of `ConsumerGroup`.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 use super::super::entry::GroupLogEntry;
 use crate::coding::PrefixedString;
 
-/// Identifies a pending request. The caller of `Group` maps each ticket to its waiter.
+/// Identifies a pending request. The caller of `ConsumerGroup` maps each ticket to its waiter.
 pub(crate) type RequestTicket = u64;
 
 /// The response to a JoinGroup or SyncGroup request.
@@ -41,7 +41,8 @@ pub(crate) struct JoinGroupResult {
 pub(crate) struct GroupEffects {
     /// The responses to send, each with the ticket of its request.
     pub(crate) responses: Vec<(RequestTicket, GroupResponse)>,
-    /// An entry to append to the log. Call `Group::on_entry_committed` once it is committed.
+    /// An entry to append to the log. Call `ConsumerGroup::on_entry_committed` once it is
+    /// committed.
     pub(crate) entry_to_append: Option<GroupLogEntry>,
 }
 
