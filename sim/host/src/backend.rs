@@ -92,7 +92,8 @@ pub enum Op {
     Append { file: FileId, data: Chunks, class: IoClass },
     /// Writes several extents in one operation. Returns `OpOutput::Unit`.
     WriteAt { file: FileId, extents: Vec<(u64, Chunks)>, class: IoClass },
-    /// Reads from a file. Returns `OpOutput::Data`, which is shorter than `len` at the end of the file.
+    /// Reads from a file. Returns `OpOutput::Data`, which is shorter than `len` at the end of the
+    /// file.
     ReadAt { file: FileId, offset: u64, len: u64 },
     /// Makes all earlier writes to the file durable (fsync). Returns `OpOutput::Unit`.
     Sync { file: FileId, class: IoClass },
@@ -155,7 +156,8 @@ pub enum OpOutput {
     Conn(ConnId, String),
 }
 
-/// Extracts the value of the expected [`OpOutput`] variant, or returns an error for any other variant.
+/// Extracts the value of the expected [`OpOutput`] variant, or returns an error for any other
+/// variant.
 macro_rules! expect_done {
     ($done:expr, $kind:ident($($part:ident),+) => $answer:expr) => {
         match $done {
@@ -203,8 +205,9 @@ pub trait Backend: Send + Sync + 'static {
     fn name(&self) -> &str;
     /// Starts an operation.
     fn submit(&self, op: Op) -> Ticket;
-    /// Like [`Op::ReadAt`], but reads what the device holds and not the page cache (`O_DIRECT`). The
-    /// two differ after a failed fsync. The default suits a backend whose fsync never fails that way.
+    /// Like [`Op::ReadAt`], but reads what the device holds and not the page cache (`O_DIRECT`).
+    /// The two differ after a failed fsync. The default suits a backend whose fsync never fails
+    /// that way.
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
         self.submit(Op::ReadAt { file, offset, len })
     }

@@ -54,8 +54,8 @@ impl Sub<Duration> for Mono {
 pub struct Wall(pub u64);
 
 impl Wall {
-    /// Year, month and day in UTC. Source: Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms",
-    /// `civil_from_days`.
+    /// Year, month and day in UTC. Source: Howard Hinnant, "chrono-Compatible Low-Level Date
+    /// Algorithms", `civil_from_days`.
     pub fn date(self) -> (u64, u64, u64) {
         let shifted = self.0 / 86_400_000_000_000 + 719_468;
         let era = shifted / 146_097;

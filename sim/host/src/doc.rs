@@ -213,8 +213,8 @@ impl TomlDoc {
     }
 }
 
-/// Returns the offset at which brackets nest deeper than `NESTING_DEPTH_MAX`, if they do. Ignores strings
-/// and comments.
+/// Returns the offset at which brackets nest deeper than `NESTING_DEPTH_MAX`, if they do. Ignores
+/// strings and comments.
 fn find_excess_nesting(text: &str) -> Option<usize> {
     let mut depth = 0usize;
     let mut in_string: Option<&str> = None;
@@ -397,8 +397,8 @@ impl<'a> SettingsReader<'a> {
         self.declare_key(section, name)
     }
 
-    /// Returns the number of `[[name]]` tables, and declares `name` as a valid top-level key, so that
-    /// it is suggested for a misspelt table even if there is none.
+    /// Returns the number of `[[name]]` tables, and declares `name` as a valid top-level key, so
+    /// that it is suggested for a misspelt table even if there is none.
     pub fn declare_and_count_tables(&mut self, name: &str) -> usize {
         self.valid_keys_by_section.entry(String::new()).or_default().push(name.to_string());
         self.doc.count_tables(name)

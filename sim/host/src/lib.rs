@@ -17,9 +17,9 @@
 //! This function appends a record and makes it durable. It runs unchanged on both backends:
 //!
 //! ```no_run
-//! use host::{Class, Host, OpenMode};
+//! use host::{Host, IoClass, OpenMode};
 //!
-//! const LOG: Class = Class("log");
+//! const LOG: IoClass = IoClass("log");
 //!
 //! async fn append_durably(host: &Host, record: Vec<u8>) -> std::io::Result<u64> {
 //!     let disk = host.disk();
@@ -183,8 +183,8 @@ impl Host {
         self.retain_for_next_boot(state)
     }
 
-    /// Takes the value that the previous boot stored with [`Host::retain_for_next_boot`], unless the host has lost
-    /// power since.
+    /// Takes the value that the previous boot stored with [`Host::retain_for_next_boot`], unless
+    /// the host has lost power since.
     pub fn take_retained<T: Any + Send>(&self) -> Option<T> {
         Some(*self.backend.inherit()?.downcast().ok()?)
     }

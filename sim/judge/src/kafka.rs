@@ -83,7 +83,8 @@ pub struct Anomaly {
     pub text: String,
 }
 
-/// An observation of `value` at some offset, by operation `op_id`, which completed at position `completed_at`.
+/// An observation of `value` at some offset, by operation `op_id`, which completed at position
+/// `completed_at`.
 struct OffsetObservation<'a> {
     value: &'a Datum,
     completed_at: i64,

@@ -3,10 +3,10 @@
 //! without a result are dropped.
 //!
 //! Four tables drive pruning. For each value they count the remaining operations that must observe
-//! it (`needed_class`), could use it (`wanted_class`), have a result that depends on not observing it (`excluded_class`),
-//! and produce it (`produced_class`). The counts are exact if nothing is appended. With appends, pruning
-//! uses the prefixes of read results and the positions returned by appends. Operations with the
-//! same `effect` differ only in their time intervals.
+//! it (`needed_class`), could use it (`wanted_class`), have a result that depends on not observing
+//! it (`excluded_class`), and produce it (`produced_class`). The counts are exact if nothing is
+//! appended. With appends, pruning uses the prefixes of read results and the positions returned by
+//! appends. Operations with the same `effect_id` differ only in their time intervals.
 
 mod program_order;
 
@@ -106,7 +106,8 @@ pub(crate) struct SearchPlan {
     pub equality_only: bool,
     /// Whether each task's `prefix_of_paths` was computed.
     pub has_prefix_paths: bool,
-    /// Whether the history has both appends and writes, and each task's `used` was computed.
+    /// Whether the history has both appends and writes, and each task's `used_by_paths` was
+    /// computed.
     pub mixes_appends_and_writes: bool,
     pub append_paths: Vec<AppendPath>,
     /// The read tasks, in completion order.

@@ -445,7 +445,7 @@ impl<'a> LinearizationSearch<'a> {
                     _ => false,
                 };
                 self.uncharged_cost += 1;
-                // A lifted entry keeps its `next` link.
+                // A lifted entry keeps its `next_entry` link.
                 if fits && self.is_predecessor_done(task) {
                     self.linearize_task(task);
                 }

@@ -24,7 +24,7 @@
 //!     let mut config = SweepConfig::new("leader_crash");
 //!     config.seeds = Some(0..100);
 //!     let result = Sweep::new(&session, config)?.run()?;
-//!     assert_eq!(result.tally.passed(), 100);
+//!     assert_eq!(result.tally.passed_count(), 100);
 //!     Ok(())
 //! }
 //! ```

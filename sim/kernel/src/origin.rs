@@ -33,8 +33,8 @@ pub struct RunOrigin {
     pub scenario: String,
 }
 
-/// Shortens the hash of the executable, which may be followed by that of the programs under test, to
-/// the 16 digits of [`RunOrigin::build`].
+/// Shortens the hash of the executable, which may be followed by that of the programs under test,
+/// to the 16 digits of [`RunOrigin::build`].
 pub(crate) fn build_id(hashes: &str) -> String {
     const EXECUTABLE_HASH_DIGITS: usize = 32;
     if hashes.len() > EXECUTABLE_HASH_DIGITS {

@@ -244,7 +244,8 @@ impl SeedResult {
     pub fn parse(line: &str) -> Result<SeedResult, serde_json::Error> {
         let mut result: SeedResult = serde_json::from_str(line)?;
         if !result.has_run() {
-            // All fields of `SeedDetails` have defaults, so it deserialises even when they are absent.
+            // All fields of `SeedDetails` have defaults, so it deserialises even when they are
+            // absent.
             result.details = None;
         }
         Ok(result)

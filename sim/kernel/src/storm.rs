@@ -1,6 +1,6 @@
-//! Writes the scenario that tests an unmodified program. Its faults come from `storm/default.toml`; the
-//! cluster, the clients and the checks come from a [`StormConfig`]. The result is an ordinary scenario file, which
-//! users can edit and pass to any command.
+//! Writes the scenario that tests an unmodified program. Its faults come from `storm/default.toml`;
+//! the cluster, the clients and the checks come from a [`StormConfig`]. The result is an ordinary
+//! scenario file, which users can edit and pass to any command.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use crate::session::Session;
 use crate::text::quote_toml_string;
 
 const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
-/// The comments in `default.toml` that mark the start of all faults, and of the faults that need
-/// several hosts.
+/// The comment in `default.toml` that marks the start of all faults.
 const ALL_FAULTS_MARKER: &str = "# Faults on any number of hosts.";
+/// The comment in `default.toml` that marks the start of the faults that need several hosts.
 const CLUSTER_FAULTS_MARKER: &str = "# Faults between two or more hosts.";
 /// The time from boot to the first request. `default.toml` assumes this value.
 const CLIENT_START_DELAY: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 //! ```
 //! use kernel::registry::{Registry, node};
 //! use kernel::session::Session;
-//! use kernel::sweep::{Directory, Sweep, SweepConfig};
+//! use kernel::sweep::{ResultsDirectory, Sweep, SweepConfig};
 //!
 //! const SCENARIO: &str = r#"
 //! title = "Five servers elect a leader"
@@ -17,10 +17,10 @@
 //! "#;
 //!
 //! let registry = Registry {
-//!     nodes: vec![node("elector", "Raft elections.", elector::PLANTS, elector::EVENTS,
-//!                      elector::Config::validate, elector::run)],
-//!     workloads: workloads::words(),
-//!     checks: checks::words(),
+//!     nodes: vec![node("elector", "Raft elections.", elector::INJECTED_BUGS,
+//!                      elector::EVENT_NAMES, elector::Config::validate, elector::run)],
+//!     workloads: workloads::definitions(),
+//!     checks: checks::definitions(),
 //!     scenarios: vec![("election", SCENARIO)],
 //!     profiles: vec![("ssd_lan", include_str!("../../profiles/ssd_lan.toml"))],
 //!     // Where scenario files would be. Without that directory, the ones above are used.
@@ -32,10 +32,10 @@
 //! let directory = std::env::temp_dir().join(format!("sweep-{}", std::process::id()));
 //! let mut config = SweepConfig::new("election");
 //! config.seeds = Some(0..20);
-//! config.directory = Directory::At(directory.clone());
+//! config.directory = ResultsDirectory::At(directory.clone());
 //! let result = Sweep::new(&session, config)?.run()?;
 //!
-//! assert_eq!(result.tally.passed(), 20);
+//! assert_eq!(result.tally.passed_count(), 20);
 //! assert_eq!(result.exit_code(), 0);
 //! # std::fs::remove_dir_all(directory)?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -44,9 +44,10 @@
 //! Each result is stored as soon as its seed finishes. Running an interrupted sweep again resumes
 //! it, with the same result as an uninterrupted one. Every failing seed, and one in twenty of the
 //! others, is run twice and only counts as finished after its second run. The scenario's [saved
-//! plans](crate::kept) are replayed first, and the sweep fails if one of them still fails.
+//! plans](crate::saved_plans) are replayed first, and the sweep fails if one of them still fails.
 //!
-//! Seeds run on threads unless [`WorkerConfig::isolation`] selects processes, as the command line does.
+//! Seeds run on threads unless [`WorkerConfig::isolation`] selects processes, as the command line
+//! does.
 
 // Public only for the other crates of this workspace.
 #[doc(hidden)]

@@ -307,7 +307,7 @@ impl OpenFile {
     }
 
     /// Truncates any data that a failed write left after `end`, so that it cannot appear after a
-    /// reboot. The caller must hold the `end` lock.
+    /// reboot. The caller must hold the `append_offset` lock.
     fn roll_back_failed_write(&self, end: u64) {
         let truncated = match self.file.metadata() {
             Ok(found) if found.len() <= end => Ok(()),
@@ -328,8 +328,8 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Writes the chunks without copying them first. The caller must hold the `end` lock, because
-    /// the file cursor is shared.
+    /// Writes the chunks without copying them first. The caller must hold the `append_offset` lock,
+    /// because the file cursor is shared.
     fn write_chunks(&self, at: u64, data: &Chunks) -> io::Result<()> {
         let parts: Vec<&[u8]> = data.parts().map(|part| &part[..]).collect();
         if let [part] = parts[..] {

@@ -1,6 +1,6 @@
-//! The evidence behind a verdict: how many writes were acknowledged, how many reads were judged, and, for a
-//! durability check, how many writes the final reads covered. Every number counts operations, so a
-//! transaction that writes several keys is one write.
+//! The evidence behind a verdict: how many writes were acknowledged, how many reads were judged,
+//! and, for a durability check, how many writes the final reads covered. Every number counts
+//! operations, so a transaction that writes several keys is one write.
 
 use super::edn::{collection_items, symbol_text};
 use super::options::Model;
@@ -12,18 +12,18 @@ use crate::history::Status;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CheckedOpCounts {
-    /// `ok` operations that change state: write, put, delete, successful cas, add, append, enqueue, send,
-    /// acquire, release, and transactions with a write.
+    /// `ok` operations that change state: write, put, delete, successful cas, add, append, enqueue,
+    /// send, acquire, release, and transactions with a write.
     pub writes_acknowledged: u64,
     /// `ok` operations that observe state and were judged.
     pub reads: u64,
-    /// `Durable` only: acknowledged writes that an `ok` final read shows as present or as legitimately
-    /// overwritten.
+    /// `Durable` only: acknowledged writes that an `ok` final read shows as present or as
+    /// legitimately overwritten.
     pub writes_read_back: u64,
     /// `Durable` only: acknowledged writes that a final read should reflect and does not.
     pub writes_lost: u64,
-    /// `Durable` only: the `:index` (or else the line) of the first acknowledged write that no `ok` final
-    /// read covers.
+    /// `Durable` only: the `:index` (or else the line) of the first acknowledged write that no `ok`
+    /// final read covers.
     pub first_unread_write: Option<i64>,
 }
 

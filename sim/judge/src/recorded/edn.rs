@@ -252,8 +252,8 @@ pub(crate) fn to_edn(form: &Datum) -> String {
     }
 }
 
-/// A value as reports show it: at most 48 characters of EDN, with control characters escaped. A long list is
-/// shortened to its last items.
+/// A value as reports show it: at most 48 characters of EDN, with control characters escaped. A
+/// long list is shortened to its last items.
 pub fn abbreviated_edn(form: &Datum) -> String {
     let all = collection_items(form);
     let text = match all.len().checked_sub(6) {

@@ -77,7 +77,8 @@ pub enum Consistency {
     ReadCommitted,
     /// The final state has no lost and no unexpected values.
     Eventual,
-    /// The `ok` reads marked `:final?` reflect every acknowledged write. Other reads are not judged.
+    /// The `ok` reads marked `:final?` reflect every acknowledged write. Other reads are not
+    /// judged.
     Durable,
 }
 

@@ -1,6 +1,6 @@
-//! Which operations definitely precede which: the transitive closure of real time and `:after_index`. An `:after_index`
-//! is ignored unless it names exactly one operation on the same object that completed `ok` before this one
-//! completed. Ignoring an edge can hide a violation, but never causes one.
+//! Which operations definitely precede which: the transitive closure of real time and `:after`. An
+//! `:after` is ignored unless it names exactly one operation on the same object that completed `ok`
+//! before this one completed. Ignoring an edge can hide a violation, but never causes one.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ fn predecessor_indices(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<
     views.iter().map(predecessor).collect()
 }
 
-/// The `:after_index` edges among the operations on one object, for the linearizability search.
+/// The `:after` edges among the operations on one object, for the linearizability search.
 pub(crate) fn program_order(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> ProgramOrder {
     if views.iter().all(|view| view.op.after_index.is_none()) {
         return ProgramOrder::new();
@@ -35,14 +35,14 @@ pub(crate) fn program_order(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) ->
     edges.filter_map(|(view, earlier)| Some((view.op.call, views[earlier?].op.call))).collect()
 }
 
-/// Answers in constant time whether one operation definitely precedes another. Operations are named by
-/// their position among the views of one object.
+/// Answers in constant time whether one operation definitely precedes another. Operations are named
+/// by their position among the views of one object.
 pub(crate) struct PrecedenceIndex {
-    /// The latest invocation among an operation and its `:after_index` ancestors.
+    /// The latest invocation among an operation and its `:after` ancestors.
     pub effective_start: Vec<i64>,
     /// The completion of an `ok` operation, else `i64::MAX`.
     pub completed_at: Vec<i64>,
-    /// The preorder number of an operation in the `:after_index` forest.
+    /// The preorder number of an operation in the `:after` forest.
     pub preorder: Vec<usize>,
     /// The size of its subtree.
     subtree_size: Vec<usize>,
@@ -80,7 +80,7 @@ impl PrecedenceIndex {
         }
     }
 
-    /// Whether a chain of `:after_index` edges leads from `later` back to `earlier`.
+    /// Whether a chain of `:after` edges leads from `later` back to `earlier`.
     pub(crate) fn is_ancestor(&self, earlier: usize, later: usize) -> bool {
         let first = self.preorder[earlier];
         (first + 1..first + self.subtree_size[earlier]).contains(&self.preorder[later])

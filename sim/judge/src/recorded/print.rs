@@ -1,6 +1,6 @@
-//! Prints values as EDN that both this crate and Clojure's reader accept. A `Datum` does not record which
-//! kind of collection it was, so sets and maps are printed as vectors, except for the result of a kafka
-//! poll, which Jepsen expects to be a map.
+//! Prints values as EDN that both this crate and Clojure's reader accept. A `Datum` does not record
+//! which kind of collection it was, so sets and maps are printed as vectors, except for the result
+//! of a kafka poll, which Jepsen expects to be a map.
 
 use super::edn::{self, as_pair};
 use super::json;

@@ -66,8 +66,8 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// Creates an empty recording, to be filled by `push` or with lines of EDN, JSON events or a
-    /// log.
+    /// Creates an empty recording, to be filled by `push_event` or with lines of EDN, JSON events
+    /// or a log.
     pub fn new(dialect: Dialect) -> Recording {
         Recording {
             dialect,

@@ -23,8 +23,8 @@ use crate::judgement::Ruling;
 
 /// The note on a history that offers nothing to check.
 const NOTHING_SUCCEEDED_NOTE: &str = "no operation succeeded, so nothing was checked";
-/// The maximum number of operations shown that precede the failing one. `MAX_CONCURRENT_SHOWN` limits
-/// those that overlap it.
+/// The maximum number of operations shown that precede the failing one. `MAX_CONCURRENT_SHOWN`
+/// limits those that overlap it.
 const MAX_PRECEDING_SHOWN: usize = 4;
 const MAX_CONCURRENT_SHOWN: usize = 12;
 
@@ -36,7 +36,7 @@ pub struct Report {
     pub model: Model,
     /// `Linearizable` if no violation was found, at any consistency level.
     pub ruling: Ruling,
-    /// `linearizable`, `valid` (passed a weaker check), `violated` or `is_inconclusive`.
+    /// `linearizable`, `valid` (passed a weaker check), `violated` or `unknown`.
     pub verdict: &'static str,
     /// What was checked, and what was not.
     pub notes: Vec<String>,

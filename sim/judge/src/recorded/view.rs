@@ -71,7 +71,7 @@ impl<'a> OpView<'a> {
         self.ret.filter(|_| self.status == Status::Ok).unwrap_or(i64::MAX)
     }
 
-    /// Converts to the [`Op`] that the crate's other checkers use, with `n` as its id.
+    /// Converts to the [`Op`] that the crate's other checkers use, with `op_index` as its id.
     pub(crate) fn as_op<A>(&self, action: A) -> Op<A> {
         let call = self.op.call;
         let ret = self.ret;

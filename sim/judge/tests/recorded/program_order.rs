@@ -1,5 +1,5 @@
-//! `:after` edges: verdicts on small random histories equal those of brute force, for linearizability and
-//! for durability, and long chains are decided within a small budget.
+//! `:after` edges: verdicts on small random histories equal those of brute force, for
+//! linearizability and for durability, and long chains are decided within a small budget.
 
 use judge::Datum;
 use judge::recorded::{Consistency, Dialect, JepsenEvent, JepsenEventType, Recording, Report};
@@ -201,8 +201,9 @@ fn an_unusable_edge_is_ignored() {
     );
 }
 
-/// A valid history of chains that are all invoked at time 0, then a final read. With `buffered`, the first
-/// chain completes at the end. With `mixed`, there are compare-and-sets, deletes and timeouts too.
+/// A valid history of chains that are all invoked at time 0, then a final read. With `buffered`,
+/// the first chain completes at the end. With `mixed`, there are compare-and-sets, deletes and
+/// timeouts too.
 fn chained_history(count: usize, total: usize, buffered: bool, mixed: bool) -> Vec<KvOp> {
     let mut rng = Rng(7);
     let mut last = vec![None; count];

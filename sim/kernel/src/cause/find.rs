@@ -49,7 +49,7 @@ impl CauseSearchConfig {
     }
 }
 
-/// The result of [`find`].
+/// The result of [`find_cause`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CauseSearchResult {

@@ -98,8 +98,8 @@ pub struct Shrinker {
 }
 
 impl Shrinker {
-    /// Replays the faults of `outcome`, a run under `options` that ended in `failure`. It is an error if they
-    /// do not reproduce the failure.
+    /// Replays the faults of `outcome`, a run under `options` that ended in `failure`. It is an
+    /// error if they do not reproduce the failure.
     pub fn new(
         session: &Session,
         scenario: &Arc<Scenario>,
@@ -145,8 +145,8 @@ impl Shrinker {
         &self.result
     }
 
-    /// Searches until nothing improves, the budget is spent or `stop` returns true. `progress` receives the
-    /// result after each step.
+    /// Searches until nothing improves, the budget is spent or `stop` returns true. `progress`
+    /// receives the result after each step.
     pub fn run(
         self,
         budget: ShrinkBudget,

@@ -1,7 +1,7 @@
 //! The search for the smallest plan that fails in the same way.
 //!
-//! The strategy runs nothing itself: a [`ShrinkJudge`] runs the candidates and reports which still fail.
-//! The steps are:
+//! The strategy runs nothing itself: a [`ShrinkJudge`] runs the candidates and reports which still
+//! fail. The steps are:
 //!
 //! 1. Turn off latency jitter, and end the load phase early.
 //! 2. Drop faults, then client operations.

@@ -23,7 +23,8 @@ pub struct StudyConfig {
     pub worker_memory_limit: Size,
     /// The wall time limit of a seed. The default is 60 s.
     pub seed_timeout: Duration,
-    /// Where runs are stored. The default is below [`Session::state`](crate::session::Session::state).
+    /// Where runs are stored. The default is below
+    /// [`Session::state_dir`](crate::session::Session::state_dir).
     pub results_dir: Option<PathBuf>,
     /// Whether to discard results from a different build in `results_dir`; otherwise they cause an
     /// error. In the default directory they are always discarded.

@@ -64,7 +64,7 @@ impl StudySpec {
         Some(spec)
     }
 
-    /// Loads the study and applies all overrides except `sets`.
+    /// Loads the study and applies every override except those in `overrides`.
     pub fn load(&self, session: &Session) -> Result<Study, Error> {
         let mut study = if self.names_a_scenario(session) {
             self.study_from_scenario(session)?
@@ -115,7 +115,8 @@ impl StudySpec {
         })
     }
 
-    /// Builds a study from a scenario. It uses the scenario's columns unless `measures` is set.
+    /// Builds a study from a scenario. It uses the scenario's columns unless `extra_metrics` is
+    /// set.
     fn study_from_scenario(&self, session: &Session) -> Result<Study, Error> {
         let scenario = session.load_scenario(&self.name_or_path, &[])?;
         let usage_error = |hint| {

@@ -16,8 +16,8 @@ use crate::session::Session;
 /// The options of a sweep of one scenario. Start from [`SweepConfig::new`] and change the fields.
 ///
 /// Options that change a seed's result belong in [`RunSpec`], which is stored and sent to workers.
-/// Options for evaluating results belong in [`FailurePolicy`], and resource limits in [`WorkerConfig`]. All
-/// others belong here.
+/// Options for evaluating results belong in [`FailurePolicy`], and resource limits in
+/// [`WorkerConfig`]. All others belong here.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SweepConfig {
@@ -69,7 +69,7 @@ impl SweepConfig {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub enum ResultsDirectory {
-    /// Under [`Session::state`], in a directory named after the scenario, seeds and options.
+    /// Under [`Session::state_dir`], in a directory named after the scenario, seeds and options.
     #[default]
     Default,
     /// In the given directory. Stored results for the same executable, scenario and options are
@@ -117,7 +117,8 @@ impl FailurePolicy {
     }
 }
 
-/// A file of seeds, one per line and optionally followed by a scenario's name, as `--failed-seeds` writes it.
+/// A file of seeds, one per line and optionally followed by a scenario's name, as `--failed-seeds`
+/// writes it.
 #[derive(Clone, Debug)]
 pub struct SeedList {
     path: PathBuf,

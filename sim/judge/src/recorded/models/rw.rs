@@ -192,8 +192,8 @@ fn add_dependency_edges<'a>(
     written
 }
 
-/// Orders the values of a key by real time: `x` precedes `y` if a transaction that wrote or read `x`
-/// completed before one that wrote or read `y` was invoked.
+/// Orders the values of a key by real time: `x` precedes `y` if a transaction that wrote or read
+/// `x` completed before one that wrote or read `y` was invoked.
 fn add_timed_version_edges<'a>(
     views: &[OpView<'_>],
     (name, init): (&'a Datum, &Datum),
@@ -201,7 +201,8 @@ fn add_timed_version_edges<'a>(
     written: &[(usize, &'a Datum)],
     edges: &mut Vec<DependencyEdge<'a>>,
 ) {
-    // Per value: the first completion and the last invocation of the transactions that wrote or read it.
+    // Per value: the first completion and the last invocation of the transactions that wrote or
+    // read it.
     let span = |(by, value): &(usize, &Datum)| {
         let users = key[value].readers.iter().chain([by]).filter_map(|op| views.get(*op));
         let first_end = users.clone().map(OpView::latest_effect_position).min().unwrap_or(i64::MAX);

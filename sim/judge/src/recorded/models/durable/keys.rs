@@ -1,6 +1,7 @@
-//! Durability of registers, keys, sets and lists. Operations, including transactions and range reads, are
-//! expanded into accesses to single keys. A final read must return a value that is not definitely
-//! overwritten, extended by every acknowledged append or add that no overwrite can have removed.
+//! Durability of registers, keys, sets and lists. Operations, including transactions and range
+//! reads, are expanded into accesses to single keys. A final read must return a value that is not
+//! definitely overwritten, extended by every acknowledged append or add that no overwrite can have
+//! removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

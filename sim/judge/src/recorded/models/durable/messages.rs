@@ -1,6 +1,7 @@
-//! Durability of queues and kafka partitions. Reading consumes messages, so a message that any `ok` dequeue
-//! or poll delivered counts as read back. One that was never delivered is lost if the final reads should
-//! have reached it. A later delivery would undo that, so these findings hold only at the end of a history.
+//! Durability of queues and kafka partitions. Reading consumes messages, so a message that any `ok`
+//! dequeue or poll delivered counts as read back. One that was never delivered is lost if the final
+//! reads should have reached it. A later delivery would undo that, so these findings hold only at
+//! the end of a history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,7 +104,8 @@ impl<'a> DurabilityChecker<'a> {
                 .add_remark("undelivered values that an indeterminate dequeue may have taken");
         }
         if excused.len() > interrupted_dequeues {
-            // One failed attempt at reading back would otherwise excuse the loss of the whole queue.
+            // One failed attempt at reading back would otherwise excuse the loss of the whole
+            // queue.
             self.outcome.is_inconclusive = true;
             self.outcome.add_remark(
                 "queues with an indeterminate drain or final dequeue (`fail` if it was never sent)",

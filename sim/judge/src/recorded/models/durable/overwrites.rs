@@ -1,6 +1,6 @@
-//! Whether a write to one key is definitely overwritten before a read: some acknowledged write follows it
-//! and precedes the read. Either step may be real time or a chain of `:after` edges. After sorting the
-//! key's operations once, a query takes constant time.
+//! Whether a write to one key is definitely overwritten before a read: some acknowledged write
+//! follows it and precedes the read. Either step may be real time or a chain of `:after` edges.
+//! After sorting the key's operations once, a query takes constant time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
