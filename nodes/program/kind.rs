@@ -16,8 +16,9 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
-/// The file's name, and its temporary name while it is being written.
+/// The name of the file that records a data directory's node type and format.
 const KIND_FILE: &str = "kind";
+/// The temporary name of `KIND_FILE` while it is being written.
 const KIND_TEMP_FILE: &str = "kind.new";
 /// The only entry in the root of a newly created file system.
 const LOST_AND_FOUND: &str = "lost+found";

@@ -6,8 +6,8 @@
 //! - the node closes all these connections, except those with random bytes, which the test closes;
 //! - no node logs an election, and the leader and term do not change;
 //! - every write is acknowledged, and can be read back afterwards;
-//! - the leader's peak memory (VmHWM) grows by at most [`max_memory_growth_kb`], and its final memory (VmRSS)
-//!   by at most [`max_memory_growth_kb`] without the allowance for frames;
+//! - the leader's peak memory (VmHWM) grows by at most [`max_memory_growth_kb`], and its final
+//!   memory (VmRSS) by at most [`max_memory_growth_kb`] without the allowance for frames;
 //! - its number of fds returns to the original level.
 //!
 //! Not asserted: the client's write latency, which is only printed, and CPU time.

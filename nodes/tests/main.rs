@@ -1,5 +1,5 @@
 //! Tests of real `wavetank-node` processes. `cargo real-test` runs them, one at a time: see
-//! `process::exclusive`.
+//! `process::lock_out_other_tests`.
 
 #![cfg(any(not(madsim), clippy))]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::disallowed_macros)]

@@ -1,5 +1,6 @@
-//! Events of optional crates that a check of another subject also observes. Each module has a second version
-//! for builds without its feature, in which the event type is uninhabited and never matches.
+//! Events of optional crates that a check of another subject also observes. Each module has a
+//! second version for builds without its feature, in which the event type is uninhabited and never
+//! matches.
 
 /// The queue of the broker's producer, for `latency`.
 #[cfg(feature = "broker")]

@@ -190,8 +190,8 @@ pub(crate) type SharedReplica = Arc<Mutex<ReplicaState>>;
 
 /// A job for the apply task.
 pub(crate) enum ApplyJob {
-    /// Applies committed entries that end at `end_position`. `proposals` are the proposals with an index
-    /// in that range. `new_conf_state` is the new membership, if it changed.
+    /// Applies committed entries that end at `end_position`. `proposals` are the proposals with an
+    /// index in that range. `new_conf_state` is the new membership, if it changed.
     CommittedEntries {
         group: u32,
         entries: Vec<Entry>,
@@ -199,7 +199,7 @@ pub(crate) enum ApplyJob {
         new_conf_state: Option<ConfState>,
         proposals: Vec<PendingProposal>,
     },
-    /// Replaces the state with the snapshot file for `end_position`.
+    /// Replaces the state with the snapshot file for `position`.
     InstallSnapshot { group: u32, position: LogPosition },
 }
 

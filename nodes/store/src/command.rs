@@ -22,9 +22,11 @@ use crate::encoding::BodyFormat;
 /// Maximum key length in bytes.
 pub(crate) const MAX_KEY_LEN: usize = 1024;
 
-/// The low bits of the kind byte hold the action, and the high bits the body's format.
+/// The low bits of the kind byte, which hold the action. The high bits hold the body's format.
 const ACTION_MASK: u8 = 0x0f;
+/// Set in the kind byte if the body is base64-encoded.
 const BASE64_FLAG: u8 = 0x10;
+/// Set in the kind byte if the body is an LZ4 block.
 const LZ4_FLAG: u8 = 0x20;
 
 /// Identifies a command and the client that sent it.
@@ -62,8 +64,8 @@ impl CommandOrigin {
 pub(crate) enum WriteAction {
     Put,
     Delete,
-    /// A put that is applied only if the key is at version `expected_version`. 0 means that the key must
-    /// not exist.
+    /// A put that is applied only if the key is at version `expected_version`. 0 means that the key
+    /// must not exist.
     CompareAndSet {
         expected_version: u64,
     },
@@ -72,8 +74,8 @@ pub(crate) enum WriteAction {
 /// The header of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LogCommand {
-    /// Opens a session whose id is the entry's index. `max_sessions` is the proposer's `max_sessions`. It
-    /// is part of the entry so that all nodes evict the same sessions.
+    /// Opens a session whose id is the entry's index. `max_sessions` is the proposer's
+    /// `max_sessions`. It is part of the entry so that all nodes evict the same sessions.
     OpenSession { max_sessions: u64 },
     Write {
         origin: CommandOrigin,

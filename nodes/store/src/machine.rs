@@ -98,7 +98,7 @@ impl SharedTable {
     }
 }
 
-/// Deferred work for one log entry. `raw` is the value's decoded length in bytes.
+/// Deferred work for one log entry. `decoded_len` is the value's decoded length in bytes.
 enum DeferredWork {
     /// Charge the CPU time for decoding a value.
     Decode { decoded_len: u64 },

@@ -28,8 +28,9 @@ use host::{Chunks, File, Host, IoClass, Mutex, OpenMode};
 use crate::event::StoreEvent;
 
 const TABLE_CLASS: IoClass = IoClass("table");
-/// The page size in bytes, and how much of a page holds value data.
+/// The page size in bytes.
 const PAGE_SIZE: u64 = 8192;
+/// The number of bytes in a page that hold value data.
 const PAGE_PAYLOAD_BYTES: u64 = PAGE_SIZE - 32;
 /// The journal size, in pages, that triggers a checkpoint.
 const CHECKPOINT_PAGES: u64 = 1000;

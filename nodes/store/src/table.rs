@@ -108,7 +108,8 @@ pub(crate) struct KvTable {
     items_snapshot_bytes: u64,
     /// The last applied log index.
     pub(crate) applied_index: u64,
-    /// The keys deleted since the index `earliest_delta_base`, each with the index of its delete command.
+    /// The keys deleted since the index `earliest_delta_base`, each with the index of its delete
+    /// command.
     deleted_keys: BTreeMap<Bytes, u64>,
     earliest_delta_base: u64,
     pub(crate) injected_bugs: InjectedBugs,
@@ -121,11 +122,13 @@ pub(crate) struct KvTable {
 /// The snapshot image's format number. It is stored in the top byte of the item count, which is
 /// never that large.
 const SNAPSHOT_FORMAT: u64 = 0;
-/// The sizes in bytes of the snapshot header, and of the header before each item's key.
+/// The size in bytes of the snapshot header.
 const SNAPSHOT_HEADER_LEN: u64 = 24;
+/// The size in bytes of the header before each item's key.
 const ITEM_HEADER_LEN: usize = 36;
 /// A flag in the key length: the value is compressed, and its decompressed length precedes the key.
 const COMPRESSED_FLAG: u32 = 1 << 31;
+/// The size in bytes of the decompressed length that precedes a compressed item's key.
 const COMPRESSED_HEADER_LEN: usize = 4;
 
 /// Returns the bytes to store for a command's body, and their decompressed length (0 if not

@@ -45,14 +45,14 @@ pub(crate) enum Request {
     Get {
         key: Bytes,
     },
-    /// Read the keys in `from..to`. An empty `end_key` means no upper bound.
+    /// Read the keys in `start_key..end_key`. An empty `end_key` means no upper bound.
     Range {
         start_key: Bytes,
         end_key: Bytes,
         max_items: u32,
     },
     Status,
-    /// Transfer leadership to the member `end_key`.
+    /// Transfer leadership to the member `to`.
     TransferLeadership {
         to: u64,
     },

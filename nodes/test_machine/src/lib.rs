@@ -13,15 +13,15 @@
 //! A new file whose directory was not fsynced survives a process crash, but not a power loss:
 //!
 //! ```
-//! use host::{Class, OpenMode};
+//! use host::{IoClass, OpenMode};
 //! use test_machine::{LOSE_ALL, TestMachine, poll_once};
 //!
 //! let machine = TestMachine::new();
-//! let host = machine.host();
+//! let host = machine.boot();
 //! let write = async {
 //!     let file = host.disk().open("log", OpenMode::Fresh).await?;
-//!     file.append(Class("log"), b"entry".to_vec().into()).await?;
-//!     file.sync(Class("log")).await
+//!     file.append(IoClass("log"), b"entry".to_vec().into()).await?;
+//!     file.sync(IoClass("log")).await
 //! };
 //! poll_once(write).expect("the disk does not block")?;
 //!

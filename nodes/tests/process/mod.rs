@@ -16,8 +16,8 @@ use rustix::process::{Pid, Signal, kill_process};
 /// The timeout for any wait in a test; far longer than normally needed.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Excludes other tests until the guard is dropped. Tests that start processes would compete for CPUs and the
-/// disk, and some share addresses. A `Cluster` holds the guard itself.
+/// Excludes other tests until the guard is dropped. Tests that start processes would compete for
+/// CPUs and the disk, and some share addresses. A `ProcessCluster` holds the guard itself.
 pub fn lock_out_other_tests() -> MutexGuard<'static, ()> {
     static EXCLUSIVE_TEST_LOCK: Mutex<()> = Mutex::new(());
     EXCLUSIVE_TEST_LOCK.lock()

@@ -186,8 +186,8 @@ pub(crate) mod tests {
 
     const MS: Time = 1_000_000;
 
-    /// Builds a `InFlightTracker` from (client, record count, [submitted, sent, acknowledged]) batches. All
-    /// times are in ms.
+    /// Builds an `InFlightTracker` from (client, record count, [submitted, sent, acknowledged])
+    /// batches. All times are in ms.
     pub(crate) fn tracker_from_batches(
         batches: &[(u64, u64, [Time; 3])],
         duration: Time,

@@ -75,8 +75,9 @@ impl BatchHashChain {
 struct ReplicaLogs {
     epoch_floor: EpochFloor,
     by_host: BTreeMap<usize, BatchHashChain>,
-    /// The committed prefix of the log. `first_exposing_host` is the first host that exposed its end.
+    /// The committed prefix of the log.
     committed_prefix: BatchHashChain,
+    /// The first host that exposed the end of `committed_prefix`.
     first_exposing_host: usize,
     /// The highest high watermark of each epoch.
     watermark_by_epoch: BTreeMap<i32, i64>,

@@ -52,7 +52,7 @@ impl<T> RangeRun<T> {
         (self.first_key + before, self.len - before)
     }
 
-    /// Returns the value of `key`, which must be at least `first`.
+    /// Returns the value of `key`, which must be at least `first_key`.
     fn value_of(&self, key: u64) -> u64 {
         self.first_value.wrapping_add(key - self.first_key)
     }

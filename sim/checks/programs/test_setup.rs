@@ -23,10 +23,11 @@ pub const DEFINITION: CheckDefinition = metric_group(
     make_without_argument::<SetupMistakeDetector>,
 );
 
-/// Limits on quoted output: the last lines of a server and of a client, and the characters per
-/// line.
+/// The maximum number of lines quoted from the end of a server's output.
 const QUOTED_SERVER_LINES_MAX: usize = 20;
+/// The maximum number of lines quoted from the end of a client's output.
 const QUOTED_CLIENT_LINES_MAX: usize = 5;
+/// The maximum number of characters quoted per line.
 const QUOTED_LINE_CHARS_MAX: usize = 300;
 
 /// The number of attempts and successes for one kind of operation or command.
@@ -60,8 +61,9 @@ struct SetupMistakeDetector {
     writes: AttemptCounts,
     reads: AttemptCounts,
     read_back_op_count: u64,
-    /// Commands that exited: during the load, and after the final fault.
+    /// Commands that exited during the load.
     load_commands: AttemptCounts,
+    /// Commands that exited after the final fault.
     read_back_commands: AttemptCounts,
     /// Whether the run has something that this check cannot assess: clients that are not programs,
     /// or a failed node that is not a program.
@@ -72,8 +74,9 @@ struct SetupMistakeDetector {
     /// had an effect.
     failure_without_fault: Option<String>,
     rejected_line_message: Option<String>,
-    /// The history and the faults, if the run has an observer.
+    /// The client history, if the run has an observer.
     history: ClientHistory,
+    /// The time and EDN line of each fault, if the run has an observer.
     fault_edn_lines: Vec<(Time, String)>,
 }
 

@@ -4,11 +4,12 @@
 //!  0 crc32 of bytes 4.. of the header and of the membership   16 group
 //!  4 magic "wtks"                                             20 format, counted from 0
 //!  8 membership length                                        24 index   32 term   40 chain
-//! 12 crc32 of the image                                       48 image length   56 since
+//! 12 crc32 of the image                                       48 image length   56 base index
 //! ```
 //!
-//! `since` is 0 if the image is the full state. Otherwise the image is a delta against the snapshot
-//! at that index. A file may contain several such sections, each based on the previous one.
+//! The base index is 0 if the image is the full state. Otherwise the image is a delta against the
+//! snapshot at that index. A file may contain several such sections, each based on the previous
+//! one.
 //!
 //! The image's CRC is combined from the CRCs of its parts, so writing a large image does not reread
 //! data that the log has already checksummed. Loading verifies the entire image.
@@ -223,8 +224,9 @@ pub(crate) struct SnapshotStreamVerifier<'a> {
     pub(crate) announced_conf: &'a ConfState,
     /// The length of the whole file.
     pub(crate) announced_len: u64,
-    /// The offset of the current section, and the index of the snapshot that it must be based on.
+    /// The offset of the current section.
     section_offset: u64,
+    /// The index of the snapshot that the current section must be based on.
     expected_base_index: u64,
     /// The current section's header and membership, as received so far.
     header_buffer: Vec<u8>,
@@ -358,7 +360,7 @@ mod tests {
         )
     }
 
-    /// A full snapshot and two deltas, ending in the snapshot of `sample`.
+    /// A full snapshot and two deltas, ending in the snapshot of `sample_file_and_image`.
     fn sample_delta_chain() -> Chunks {
         let conf = ConfState { voters: vec![1, 2], ..ConfState::default() };
         let mut file = Chunks::new();

@@ -68,9 +68,9 @@ pub(crate) struct Snapshotter {
     pub(crate) thread: Thread,
     /// Whether the image is built as one object before it is written.
     pub(crate) buffers_whole_image: bool,
-    /// Whether new snapshots may be deltas (`incremental`), and whether any snapshot, new or on
-    /// disk, may be one (`may_have_deltas`).
+    /// Whether new snapshots may be deltas.
     pub(crate) incremental: bool,
+    /// Whether any snapshot, new or on disk, may be a delta.
     pub(crate) may_have_deltas: bool,
     /// Whether a full garbage collection follows each successful snapshot.
     pub(crate) gc_after_snapshot: bool,

@@ -80,8 +80,9 @@ pub(crate) struct WalLayout {
     /// The group and index of the batch's last entry.
     last_entry_in_batch: Option<(u32, u64)>,
     last_batch_seq: u64,
-    /// The batches not known to be durable, as (number, bytes, fsync mode), and their total size.
+    /// The batches not known to be durable, as (number, bytes, fsync mode).
     unsynced_batches: VecDeque<(u64, u64, FsyncUrgency)>,
+    /// The total size of `unsynced_batches`.
     unsynced_bytes: u64,
     /// Whether a segment has been started since boot.
     rolled_since_boot: bool,

@@ -83,9 +83,11 @@ pub(crate) struct WalWriter {
     /// The time when the next fsync is due, if one is needed.
     fsync_due_at: Option<Mono>,
     background_fsync: Option<BackgroundFsync>,
-    /// The last batch written, the last reported as durable, and the last reported in any way.
+    /// The sequence number of the last batch written.
     last_written_seq: u64,
+    /// The sequence number of the last batch reported as durable.
     last_durable_seq: u64,
+    /// The sequence number of the last batch reported, whether as written or as durable.
     last_reported_seq: u64,
     /// How long to wait for disk space before notifying the consensus loop.
     disk_full_timeout: Duration,

@@ -149,7 +149,7 @@ fn writer_waits_for_space_and_resumes() {
     assert!(events.chunks(2).all(|pair| pair == ["disk_full_waits", "disk_has_room"]));
 }
 
-/// Like `write`, but the mailbox stays open.
+/// Like `run_writer`, but the mailbox stays open.
 fn run_writer_without_close(machine: &TestMachine, jobs: Vec<WalJob>, rounds: usize) -> u64 {
     let WriterFixture { jobs: queue, driver_inbox, mut writer } = writer_fixture(machine, None);
     let mut last_seq = 0;

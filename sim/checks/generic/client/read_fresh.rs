@@ -101,8 +101,9 @@ struct ReadFresh {
     keys: BTreeMap<String, KeyVersions>,
     /// The key of each write in flight, and whether the write is a delete.
     writes_in_flight: BTreeMap<OpId, (String, bool)>,
-    /// Reads in flight and their start times. `reads_by_start_time` holds the same reads, sorted by start time.
+    /// Reads in flight and their start times.
     reads_in_flight: BTreeMap<OpId, u64>,
+    /// The same reads as in `reads_in_flight`, sorted by start time.
     reads_by_start_time: BTreeSet<(u64, OpId)>,
     /// A logical clock that advances whenever a version is observed.
     logical_clock: u64,

@@ -80,7 +80,7 @@ pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
-/// Calls [`kernel::cause::find`] and shows a progress line.
+/// Calls [`kernel::cause::find_cause`] and shows a progress line.
 pub fn find_cause_with_progress(
     session: &Session,
     scenario: &Arc<Scenario>,

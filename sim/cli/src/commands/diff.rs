@@ -1,5 +1,5 @@
-//! `diff A B`: shows where two runs diverge. Each is `SCENARIO@SEED`, followed by its own `--set`, `--plant`
-//! and so on, or a trace file that `run --keep-trace` wrote.
+//! `diff A B`: shows where two runs diverge. Each is `SCENARIO@SEED`, followed by its own `--set`,
+//! `--plant` and so on, or a trace file that `run --keep-trace` wrote.
 
 use std::path::Path;
 

@@ -168,7 +168,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     Ok(outcome.exit_code())
 }
 
-/// Runs a seed and returns its report, as `run` prints it but with only the metrics that the scenario names.
+/// Runs a seed and returns its report, as `run` prints it but with only the metrics that the
+/// scenario names.
 pub fn run_and_render(
     session: &Session,
     name_or_path: &str,

@@ -1,4 +1,5 @@
-//! `show SCENARIO`: prints every effective value and its origin. `show STUDY` lists the study's cells.
+//! `show SCENARIO`: prints every effective value and its origin. `show STUDY` lists the study's
+//! cells.
 
 use clap::Args;
 use kernel::error::Error;

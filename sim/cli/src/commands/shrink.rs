@@ -1,8 +1,8 @@
-//! `shrink SCENARIO --seed N`: prints a seed's failure, each step that made its plan smaller, and then the
-//! smallest plan found within the budget, which it writes to a file for `run --plan`.
+//! `shrink SCENARIO --seed N`: prints a seed's failure, each step that made its plan smaller, and
+//! then the smallest plan found within the budget, which it writes to a file for `run --plan`.
 //!
-//! Exits with 0 after a search, 64 if the seed does not fail, and 130 if it was interrupted. The best plan so
-//! far is printed and written in that case too.
+//! Exits with 0 after a search, 64 if the seed does not fail, and 130 if it was interrupted. The
+//! best plan so far is printed and written in that case too.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};

@@ -2,8 +2,9 @@
 //! hosts while clients write and read, and crashes, power losses, disk faults and network faults
 //! are injected. Then all faults are healed, and the acknowledged writes are read back.
 //!
-//! The arguments become a scenario, which is saved and then swept like any other. The text output ends with
-//! the report of the first failing seed; the JSON output has a line for each seed and no summary.
+//! The arguments become a scenario, which is saved and then swept like any other. The text output
+//! ends with the report of the first failing seed; the JSON output has a line for each seed and no
+//! summary.
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
-//! The workload, also written for madsim-tokio. Clients put random keys, each at the shard that owns
-//! it, and read all keys back after the final power loss. A put without a reply is recorded as unknown
-//! and is not retried, because a retry would hide whether the first attempt was lost.
+//! The workload, also written for madsim-tokio. Clients put random keys, each at the shard that
+//! owns it, and read all keys back after the final power loss. A put without a reply is recorded as
+//! unknown and is not retried, because a retry would hide whether the first attempt was lost.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
-//! A node written for madsim-tokio, and the registry that plugs it into Wavetank. Tasks, timers, channels and
-//! random numbers are tokio's and madsim's; only the network and the disk come from `host::Host`.
-//! See `sim/docs/madsim.md`.
+//! A node written for madsim-tokio, and the registry that plugs it into Wavetank. Tasks, timers,
+//! channels and random numbers are tokio's and madsim's; only the network and the disk come from
+//! `host::Host`. See `sim/docs/madsim.md`.
 
 #[cfg(not(all(madsim, tokio_unstable)))]
 compile_error!("build this with `--cfg madsim --cfg tokio_unstable`, as .cargo/config.toml does");
