@@ -1,4 +1,4 @@
-//! Helpers that run the `run_wavetank` binary in the project root, with the environment variables that
+//! Helpers that run the `wavetank` binary in the project root, with the environment variables that
 //! affect it removed, and read its output as text or JSON lines. Scratch directories are under
 //! target/tmp. Golden files are in sim/tests/golden; update them with `sim/regenerate`, never by
 //! hand.
@@ -27,7 +27,7 @@ pub fn project_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns a command that runs `run_wavetank` with `arguments` in `dir`.
+/// Returns a command that runs `wavetank` with `arguments` in `dir`.
 pub fn wavetank_command<S: AsRef<str>>(dir: &Path, arguments: &[S]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_wavetank"));
     command.args(arguments.iter().map(AsRef::as_ref)).current_dir(dir);
@@ -55,14 +55,14 @@ pub fn build_example(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Runs `run_wavetank` in the project root.
+/// Runs `wavetank` in the project root.
 pub fn run_wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
     wavetank_command(project_root(), arguments)
         .output()
         .expect("the program was built with the tests")
 }
 
-/// Asserts that `run_wavetank` exits with `code` and that its stderr contains `expected`.
+/// Asserts that `wavetank` exits with `code` and that its stderr contains `expected`.
 pub fn assert_exits_with(arguments: &[&str], code: i32, expected: &str) {
     let output = run_wavetank(arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -74,7 +74,7 @@ fn bug_free_results() -> &'static BTreeMap<u64, Value> {
     })
 }
 
-/// Uses the `run_wavetank` binary, because the example has a different allocator.
+/// Uses the `wavetank` binary, because the example has a different allocator.
 #[test]
 fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
     let classes = |scenario: &str, seeds: &str| {

@@ -44,7 +44,7 @@ struct AwaitLeaderLoad {
     params: AwaitLeaderParams,
     /// The number of crashes and power losses seen so far.
     crashes_seen: AtomicU64,
-    /// Whether a leader was elected after the required number of `crashes_seen`.
+    /// Whether a leader was elected after the required number of `deaths`.
     has_elected_leader: AtomicBool,
 }
 

@@ -1,4 +1,4 @@
-//! A `sometimes_check` check: a leader's ISR shrank. A sweep in which this never happens has not tested
+//! A `sometimes` check: a leader's ISR shrank. A sweep in which this never happens has not tested
 //! that a partition keeps working without a lagging or dead replica.
 //!
 //! A new leader's initial ISR is not a change, and events after the final fault are ignored.

@@ -1,4 +1,4 @@
-//! A `sometimes_check` check: a partition's leadership moved to another broker. A sweep in which this
+//! A `sometimes` check: a partition's leadership moved to another broker. A sweep in which this
 //! never happens has tested no partition leader election after the first.
 //!
 //! Neither the first leader nor the same broker in a new epoch counts as a move. Events after the

@@ -1,4 +1,4 @@
-//! A `sometimes_check` check: two brokers both considered themselves leader of a partition. A sweep in
+//! A `sometimes` check: two brokers both considered themselves leader of a partition. A sweep in
 //! which this never happens has not tested a deposed leader that is unaware of its successor, which
 //! is the case that leader epochs exist for.
 //!

@@ -1,4 +1,4 @@
-//! A `sometimes_check` check: a replica truncated records that its leader does not have. A sweep in which
+//! A `sometimes` check: a replica truncated records that its leader does not have. A sweep in which
 //! this never happens has not tested that diverged logs are reconciled.
 //!
 //! Every truncation before the final fault counts. `replicas_equal_below_high_watermark` checks

@@ -1,4 +1,4 @@
-//! A `sometimes_check` check: an idempotent producer resent a batch, and the broker acknowledged it as a
+//! A `sometimes` check: an idempotent producer resent a batch, and the broker acknowledged it as a
 //! duplicate of one already in the log. A sweep in which this never happens has not tested
 //! deduplication.
 //!

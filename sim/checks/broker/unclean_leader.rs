@@ -1,4 +1,4 @@
-//! A `sometimes_check` check for scenarios with `unclean_election` on: an out-of-sync replica became
+//! A `sometimes` check for scenarios with `unclean_election` on: an out-of-sync replica became
 //! leader. Acknowledged records may be lost then, so the other checks ignore the partition's
 //! earlier history.
 //!

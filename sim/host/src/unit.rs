@@ -1,7 +1,7 @@
 //! Parses and formats quantities with units. Durations, sizes and rates without a unit are
 //! rejected. Every value is an integer in the smallest unit (nanoseconds, bytes, parts per
 //! million), because floating-point results differ between maths libraries. Formatting is lossless:
-//! the output of each `show_duration` function parses back to the same value.
+//! the output of each `show_*` function parses back to the same value.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -61,7 +61,7 @@ fn print_panic_before_abort() {
 }
 
 fn format_panic(info: &PanicHookInfo<'_>) -> String {
-    let text = info.payload_as_str().unwrap_or("a value that is no text");
+    let text = info.payload_as_str().unwrap_or("a non-string panic payload");
     let Some(location) = info.location() else { return text.to_string() };
     match unsupported::unsupported_api_message(location, text) {
         Some(message) => message.to_string(),

@@ -5,7 +5,7 @@
 //! useless.
 //!
 //! A partition drops packets silently, and TCP backs off: after a minute, the next retransmission
-//! may be a minute away. So a connection whose data stays unacknowledged for `unacked_data_timeout` is
+//! may be a minute away. So a connection whose data stays unacknowledged for `link_timeout` is
 //! closed and reopened, with short, frequent attempts. The acknowledgements come from the peer's
 //! kernel, so an idle or slow peer keeps its connection. A peer that stops reading loses it only
 //! once the socket buffers are full.

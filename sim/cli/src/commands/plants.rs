@@ -1,4 +1,4 @@
-//! `cmd_plants`: prints how many seeds the default sweep needs to catch each injected bug.
+//! `plants`: prints how many seeds the default sweep needs to catch each injected bug.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,7 +20,7 @@ ranges. A bug that is never caught uses up all seeds.
 A range without a catch ranks above every range with one. If the median (p50) or p95 falls on
 such a range, it is printed as a lower bound, such as `> 500`, and is null in JSON.";
 
-/// The arguments of `cmd_plants`.
+/// The arguments of `plants`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct PlantsArgs {

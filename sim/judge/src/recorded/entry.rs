@@ -75,7 +75,7 @@ pub struct JepsenEvent {
     pub time_ns: Option<u64>,
     /// `:final?`: the operation belongs to the read-back at the end of a test.
     pub is_final: bool,
-    /// `:after_index`, on an invocation: the operation takes effect after the one invoked with this `:index`.
+    /// `:after`, on an invocation: the operation takes effect after the one invoked with this `:index`.
     pub after_index: Option<i64>,
 }
 

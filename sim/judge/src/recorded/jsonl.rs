@@ -1,6 +1,6 @@
 //! Parses a line of Wavetank's own JSONL, for any model. Models that `crate::parse` supports are
 //! delegated to it. The others, and `kv` with ranges or deletes, become a `Recording`. `in` is the
-//! invocation's value (a list for `cas`, `range` and `txn`, otherwise its single item), and `output`
+//! invocation's value (a list for `cas`, `range` and `txn`, otherwise its single item), and `out`
 //! is the completion's value. Positions are renumbered, with invocations first on ties. The fields
 //! and their limits are those of `crate::parse`.
 

@@ -219,7 +219,7 @@ pub struct SweepTally {
     pub no_effect_faults: BTreeMap<String, BTreeMap<String, u64>>,
     /// The fractions of seeds that may be `unknown` or `vacuous`.
     pub tolerance: InconclusiveTolerance,
-    /// The number of shards of the sweep; 0 if it is not sharded.
+    /// The number of shards of the sweep; 1 if it is not sharded.
     shard_count: u64,
     metric_samples: BTreeMap<String, (String, Vec<f64>)>,
 }

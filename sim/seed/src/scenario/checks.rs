@@ -1,6 +1,6 @@
 //! Reads the `[check]` table, which lists the checks that can fail a run. A scenario that sets
 //! neither `always` nor `eventually` could never fail, so it gets its node's default checks, which
-//! `show_duration` lists as defaults. An explicit empty list, `always = []`, turns these off.
+//! `show` lists as defaults. An explicit empty list, `always = []`, turns these off.
 //!
 //! Workloads have no default checks. If the node has none either, the run's report notes that no
 //! check was enabled.

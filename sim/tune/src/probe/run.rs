@@ -21,9 +21,9 @@ use crate::machine::{MachineSpec, describe_latencies};
 pub struct ProbeConfig {
     /// The base profile, and overrides for its latencies.
     pub machine: MachineSpec,
-    /// A file with the JSON output of `fio_output_file`.
+    /// A file with the JSON output of `fio`.
     pub fio_output_file: Option<PathBuf>,
-    /// A file with the output of `ping_output_file`.
+    /// A file with the output of `ping`.
     pub ping_output_file: Option<PathBuf>,
     /// A directory on the disk to measure.
     pub disk_dir: Option<PathBuf>,
