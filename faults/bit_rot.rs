@@ -16,7 +16,7 @@
 use host::settings::Text;
 use seed::fault::{CorruptionSpec, Fault, FaultControl};
 
-use crate::{CorruptionVisibility, SelectedHosts, format_of_prefix, per_target_fault};
+use crate::{CorruptionOnset, SelectedHosts, path_phrase_of, per_target_fault};
 
 host::settings! {
     /// Whether the end of a file can be corrupted.
@@ -32,7 +32,7 @@ host::settings! {
         end: FileTailPolicy = "spared";
         /// When the corruption becomes visible: at the next read, at the next boot, or after a
         /// power loss.
-        shows: CorruptionVisibility = "restart";
+        shows: CorruptionOnset = "restart";
     }
 }
 
@@ -45,7 +45,7 @@ pub fn make_fault(p: SectorDamageParams) -> impl Fault {
 
 /// Returns a fault that permanently corrupts sectors or, if `unreadable`, makes reads of them fail.
 pub fn damage_sectors(p: SectorDamageParams, unreadable: bool) -> impl Fault {
-    let detail = format!(", {} places{}", p.places, format_of_prefix(&p.under));
+    let detail = format!(", {} places{}", p.places, path_phrase_of(&p.under));
     let damage = CorruptionSpec {
         unreadable,
         spares_end: p.end == FileTailPolicy::Spared,

@@ -17,12 +17,12 @@ use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// Whether the process runs while the clocks are stopped.
-    pub enum ProcessBehaviour { Stops = "stops", Runs = "runs" }
+    pub enum ProcessDuringSuspend { Paused = "stops", Running = "runs" }
 
     /// The parameters of `clock_suspended`.
     pub struct ClockSuspendedParams {
         /// Whether the process is paused while the clocks are stopped.
-        process: ProcessBehaviour = "stops";
+        process: ProcessDuringSuspend = "stops";
     }
 }
 
@@ -30,7 +30,7 @@ pub const ABOUT: &str = "Stops the host's clocks for `lasts`, and by default its
      stay behind by that time.";
 
 pub fn make_fault(p: ClockSuspendedParams) -> impl Fault {
-    let stops = p.process == ProcessBehaviour::Stops;
+    let stops = p.process == ProcessDuringSuspend::Paused;
     let detail = if stops { " with its process" } else { " while its process runs" };
     let stop = move |c: &mut FaultControl<'_>, host| {
         c.stop_clock(host);

@@ -47,7 +47,7 @@ impl ConnectionResetParams {
         LinkSides {
             direction: self.direction,
             others: self.others,
-            between_groups: self.between.clone(),
+            host_groups: self.between.clone(),
         }
     }
 }

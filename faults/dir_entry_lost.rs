@@ -18,7 +18,7 @@ use crate::io_fault;
 
 host::settings! {
     /// The directory operations that can be lost.
-    pub enum LossScope { Unsynced = "unsynced", Synced = "synced" }
+    pub enum LossScope { UnsyncedOnly = "unsynced", IncludingSynced = "synced" }
 
     /// The parameters of `dir_entry_lost`.
     pub struct DirEntryLostParams {
@@ -31,7 +31,7 @@ pub const ABOUT: &str = "The next power loss undoes the host's latest file creat
      is `synced`, this includes fsynced ones.";
 
 pub fn make_fault(p: DirEntryLostParams) -> impl Fault {
-    let synced = p.reach == LossScope::Synced;
+    let synced = p.reach == LossScope::IncludingSynced;
     let detail = if synced { ", synced names too" } else { "" };
     io_fault("dir_entry_lost", detail, &Text::default(), IoFaultKind::NamesLost { synced })
 }

@@ -18,6 +18,11 @@ pub const ABOUT: &str = "After `lasts`, the host loses power and restarts with i
      started.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
-    per_target_fault(SelectedHosts, "", |c, h| c.snapshot_disk(h), |c, h| c.restore_disk(h))
-        .with_end_event("disk_restored")
+    per_target_fault(
+        SelectedHosts,
+        "",
+        |c, h| c.snapshot_disk(h),
+        |c, h| c.restore_disk_snapshot(h),
+    )
+    .with_end_event("disk_restored")
 }

@@ -17,11 +17,11 @@ use host::unit::{Ratio, show_duration};
 use seed::fault::Fault;
 use seed::workload::RetryHint;
 
-use crate::retry_storm::RetryHintFault;
+use crate::retry_storm::ClientRetryFault;
 
 host::settings! {
     /// Which node gets the copy.
-    pub enum DuplicateTarget { SameNode = "same", OtherNode = "other" }
+    pub enum DuplicateRecipient { SameNode = "same", OtherNode = "other" }
 
     /// The parameters of `ids_duplicated`.
     pub struct IdsDuplicatedParams {
@@ -30,7 +30,7 @@ host::settings! {
         /// The delay between the original request and its copy.
         after: Duration = "5ms", "0ns..1min";
         /// Whether the copy goes to the same node or another.
-        to: DuplicateTarget = "same";
+        to: DuplicateRecipient = "same";
     }
 }
 
@@ -38,10 +38,10 @@ pub const ABOUT: &str = "For `lasts`, a random fraction of the clients sends eve
      request ID. The copy is sent `after` the original, to the same node or another.";
 
 pub fn make_fault(p: IdsDuplicatedParams) -> impl Fault {
-    let elsewhere = p.to == DuplicateTarget::OtherNode;
+    let elsewhere = p.to == DuplicateRecipient::OtherNode;
     let to = if elsewhere { "to another node" } else { "to the same node" };
     let timeline_detail = format!(", {to} after {}", show_duration(p.after));
-    RetryHintFault {
+    ClientRetryFault {
         client_fraction: p.share,
         hint: RetryHint::Repeat { after: p.after, elsewhere },
         timeline_detail,

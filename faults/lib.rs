@@ -174,7 +174,7 @@ fn per_target_fault<P: FaultTargets, R: InjectResult>(
 }
 
 /// Returns a fault that partitions all target links and heals them at the end.
-fn partition_links(targets: impl FaultTargets<Target = (usize, usize)>) -> impl Fault {
+fn link_partition_fault(targets: impl FaultTargets<Target = (usize, usize)>) -> impl Fault {
     per_target_fault(targets, "", |c, (from, to)| c.cut(from, to), |c, (from, to)| c.heal(from, to))
 }
 
@@ -250,30 +250,30 @@ fn shuffle(hosts: &mut [usize], rng: &mut Rng) {
 
 host::settings! {
     /// When corruption becomes visible to reads.
-    pub enum CorruptionVisibility { Now = "now", Restart = "restart", PowerLoss = "power_loss" }
+    pub enum CorruptionOnset { Now = "now", Restart = "restart", PowerLoss = "power_loss" }
     /// The direction of the affected links: both ways, out of the selected hosts, or into them.
     pub enum Direction { Both = "both", Out = "out", In = "in" }
     /// The hosts on the other side of the affected links: the other nodes, the clients, or both.
     pub enum OtherSide { Nodes = "nodes", Clients = "clients", All = "all" }
 }
 
-impl CorruptionVisibility {
+impl CorruptionOnset {
     fn to_damage_visibility(self) -> DamageVisibility {
         match self {
-            CorruptionVisibility::Now => DamageVisibility::Now,
-            CorruptionVisibility::Restart => DamageVisibility::Restart,
-            CorruptionVisibility::PowerLoss => DamageVisibility::PowerLoss,
+            CorruptionOnset::Now => DamageVisibility::Now,
+            CorruptionOnset::Restart => DamageVisibility::Restart,
+            CorruptionOnset::PowerLoss => DamageVisibility::PowerLoss,
         }
     }
 }
 
 /// Returns a suffix such as ` of wal/`, or an empty string if all files are affected.
-fn format_of_prefix(under: &Text) -> String {
+fn path_phrase_of(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" of {}", under.0) }
 }
 
 /// Returns a suffix such as ` to wal/`, or an empty string if all files are affected.
-fn format_to_prefix(under: &Text) -> String {
+fn path_phrase_to(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" to {}", under.0) }
 }
 
@@ -281,7 +281,7 @@ fn format_to_prefix(under: &Text) -> String {
 struct LinkSides {
     direction: Direction,
     others: OtherSide,
-    between_groups: HostGroups,
+    host_groups: HostGroups,
 }
 
 /// Declares a link fault's parameters: its own, plus `direction`, `others` and `between`.
@@ -305,7 +305,7 @@ macro_rules! link_settings {
         impl Params {
             fn sides(&self) -> crate::LinkSides {
                 let between = self.between.clone();
-                crate::LinkSides { direction: self.direction, others: self.others, between_groups: between }
+                crate::LinkSides { direction: self.direction, others: self.others, host_groups: between }
             }
         }
     };
@@ -327,9 +327,9 @@ impl LinkSides {
             OtherSide::All => 0..hosts,
         };
         let others: Vec<usize> = others.filter(|h| !selected.contains(h)).collect();
-        let groups = match self.between_groups.0.is_empty() {
+        let groups = match self.host_groups.0.is_empty() {
             true => vec![selected, &others],
-            false => self.between_groups.groups(selected),
+            false => self.host_groups.split_hosts(selected),
         };
         let mut links = Vec::new();
         for (i, group) in groups.iter().enumerate() {
@@ -360,11 +360,11 @@ impl LinkSides {
             OtherSide::Clients => "the clients",
             OtherSide::All => "all others",
         };
-        let sides = match self.between_groups.0.is_empty() {
+        let sides = match self.host_groups.0.is_empty() {
             true => vec![join_host_names(control, selected), others.to_string()],
             false => self
-                .between_groups
-                .groups(selected)
+                .host_groups
+                .split_hosts(selected)
                 .iter()
                 .map(|g| join_host_names(control, g))
                 .collect(),
@@ -392,7 +392,7 @@ impl FaultTargets for LinkSides {
 
 // Released names.
 #[doc(hidden)]
-pub use self::CorruptionVisibility as Shown;
+pub use self::CorruptionOnset as Shown;
 #[doc(hidden)]
 pub use self::OtherSide as Others;
 
@@ -407,7 +407,7 @@ mod tests {
     #[test]
     fn only_links_between_the_sides_are_affected() {
         let links = |direction, others, selected: &[usize]| {
-            LinkSides { direction, others, between_groups: HostGroups::default() }
+            LinkSides { direction, others, host_groups: HostGroups::default() }
                 .affected_links(selected, 4, 6)
         };
         let both = links(Both, Nodes, &[0, 1]);
@@ -423,8 +423,8 @@ mod tests {
     #[test]
     fn only_links_between_groups_are_affected() {
         let links = |direction, groups, selected: &[usize]| {
-            let between_groups = host::settings::Setting::parse(groups, "").unwrap();
-            LinkSides { direction, others: Nodes, between_groups }.affected_links(selected, 5, 6)
+            let host_groups = host::settings::Setting::parse(groups, "").unwrap();
+            LinkSides { direction, others: Nodes, host_groups }.affected_links(selected, 5, 6)
         };
         assert_eq!(links(Both, "n1,n3", &[0, 2]), [(0, 2), (2, 0)]);
         assert_eq!(links(Out, "n1 n2,n3", &[0, 1, 2]), [(0, 2), (1, 2)]);

@@ -14,13 +14,13 @@
 use seed::fault::{Fault, FaultControl};
 use seed::registry::NoParams;
 
-use crate::{FaultTargets, join_host_names, partition_links, shuffle};
+use crate::{FaultTargets, join_host_names, link_partition_fault, shuffle};
 
 pub const ABOUT: &str = "Splits the unselected nodes into two halves for `lasts`. Both halves reach the selected \
      hosts, but not each other.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
-    partition_links(BridgePartition)
+    link_partition_fault(BridgePartition)
 }
 
 struct BridgePartition;

@@ -14,7 +14,7 @@
 use seed::fault::{Fault, FaultControl};
 use seed::plan::HostGroups;
 
-use crate::{Direction, FaultTargets, LinkSides, OtherSide, partition_links};
+use crate::{Direction, FaultTargets, LinkSides, OtherSide, link_partition_fault};
 
 host::settings! {
     /// The parameters of `network_partition`.
@@ -32,7 +32,7 @@ pub const ABOUT: &str = "Partitions the selected hosts from all other nodes for 
      partition one-way.";
 
 pub fn make_fault(p: NetworkPartitionParams) -> impl Fault {
-    partition_links(p)
+    link_partition_fault(p)
 }
 
 impl NetworkPartitionParams {
@@ -40,7 +40,7 @@ impl NetworkPartitionParams {
         LinkSides {
             direction: self.direction,
             others: OtherSide::Nodes,
-            between_groups: self.between.clone(),
+            host_groups: self.between.clone(),
         }
     }
 }

@@ -13,13 +13,13 @@
 use seed::fault::{Fault, FaultControl};
 use seed::registry::NoParams;
 
-use crate::{FaultTargets, partition_links, shuffle};
+use crate::{FaultTargets, link_partition_fault, shuffle};
 
 pub const ABOUT: &str = "Arranges all nodes in a ring for `lasts`, in which each reaches only its neighbours. Every \
      node sees a majority, and no two see the same one.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
-    partition_links(RingPartition)
+    link_partition_fault(RingPartition)
 }
 
 struct RingPartition;

@@ -12,7 +12,7 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{format_of_prefix, io_fault};
+use crate::{io_fault, path_phrase_of};
 
 host::settings! {
     /// The parameters of `read_error`.
@@ -27,6 +27,6 @@ host::settings! {
 pub const ABOUT: &str = "Fails a fraction of the host's reads for `lasts`. No data is lost.";
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {
-    let detail = format!(", {} of reads{}", show_ratio(p.share), format_of_prefix(&p.under));
+    let detail = format!(", {} of reads{}", show_ratio(p.share), path_phrase_of(&p.under));
     io_fault("read_error", detail, &p.under, IoFaultKind::ReadError(p.share))
 }

@@ -17,7 +17,7 @@ use seed::fault::{Fault, FaultControl};
 use seed::workload::RetryHint;
 
 /// A fault that sets a retry hint on a random fraction of the clients.
-pub struct RetryHintFault {
+pub struct ClientRetryFault {
     /// The probability that a client is affected.
     pub client_fraction: Ratio,
     /// The retry behaviour requested from the affected clients.
@@ -28,7 +28,7 @@ pub struct RetryHintFault {
     pub kind: &'static str,
 }
 
-impl Fault for RetryHintFault {
+impl Fault for ClientRetryFault {
     fn begin(&self, control: &mut FaultControl<'_>, _: &[usize]) -> String {
         let clients = control.sample_clients(self.client_fraction);
         for client in &clients {
@@ -59,5 +59,5 @@ pub const ABOUT: &str = "For `lasts`, a random fraction of the clients waits at 
 pub fn make_fault(p: RetryStormParams) -> impl Fault {
     let hint = RetryHint::Hurry { within: p.within };
     let timeline_detail = format!(", after {}", show_duration(p.within));
-    RetryHintFault { client_fraction: p.share, hint, timeline_detail, kind: "retry_storm" }
+    ClientRetryFault { client_fraction: p.share, hint, timeline_detail, kind: "retry_storm" }
 }

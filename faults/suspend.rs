@@ -31,7 +31,7 @@ struct SuspendFault;
 const ALL_LINKS: LinkSides = LinkSides {
     direction: Direction::Both,
     others: OtherSide::All,
-    between_groups: HostGroups(Vec::new()),
+    host_groups: HostGroups(Vec::new()),
 };
 
 impl Fault for SuspendFault {

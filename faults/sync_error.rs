@@ -18,7 +18,7 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{format_of_prefix, io_fault};
+use crate::{io_fault, path_phrase_of};
 
 host::settings! {
     /// The state of the dirty pages after a failed fsync.
@@ -43,7 +43,7 @@ pub fn make_fault(p: SyncErrorParams) -> impl Fault {
     let detail = format!(
         ", {} of syncs{}, {}",
         show_ratio(p.share),
-        format_of_prefix(&p.under),
+        path_phrase_of(&p.under),
         p.after.word()
     );
     let trouble = match p.after {

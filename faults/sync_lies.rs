@@ -17,7 +17,7 @@ use host::settings::Text;
 use host::unit::nanos;
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{format_of_prefix, io_fault};
+use crate::{io_fault, path_phrase_of};
 
 host::settings! {
     /// The parameters of `sync_lies`.
@@ -34,7 +34,7 @@ pub const ABOUT: &str = "The host's fsyncs succeed, but the data becomes durable
      `delay` after the fsync. A power loss before then can lose the data.";
 
 pub fn make_fault(p: SyncLiesParams) -> impl Fault {
-    let detail = format_of_prefix(&p.under).replacen(' ', ", ", 1);
+    let detail = path_phrase_of(&p.under).replacen(' ', ", ", 1);
     let delay = (!p.delay.is_zero()).then(|| nanos(p.delay));
     io_fault("sync_lies", detail, &p.under, IoFaultKind::SyncLies(delay))
 }

@@ -14,7 +14,7 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{CorruptionVisibility, format_to_prefix, io_fault};
+use crate::{CorruptionOnset, io_fault, path_phrase_to};
 
 host::settings! {
     /// The parameters of `write_misdirected`.
@@ -25,7 +25,7 @@ host::settings! {
         share: Ratio = "5%";
         /// When the corruption becomes visible: after a power loss, or when the process next
         /// starts.
-        shows: CorruptionVisibility = "power_loss", "power_loss|restart";
+        shows: CorruptionOnset = "power_loss", "power_loss|restart";
     }
 }
 
@@ -33,7 +33,7 @@ pub const ABOUT: &str = "A fraction of writes goes to the wrong location in the 
      succeeds. The corruption becomes visible when the page cache is dropped.";
 
 pub fn make_fault(p: WriteMisdirectedParams) -> impl Fault {
-    let detail = format!(", {} of writes{}", show_ratio(p.share), format_to_prefix(&p.under));
+    let detail = format!(", {} of writes{}", show_ratio(p.share), path_phrase_to(&p.under));
     io_fault(
         "write_misdirected",
         detail,

@@ -5,8 +5,8 @@ use host::{Addr, DeliveryMode, Host};
 use seed::outcome::Outcome;
 
 use crate::bench::{
-    Recorder, TOY_CLASS, effect_count, fault_toml, ms, recorded, recording_registry,
-    registry_with_node, run_sampling_scenario,
+    Recorder, TOY_CLASS, clone_recorded, effect_count, fault_toml, ms, recording_registry,
+    registry_with_node, run_hint_sampling,
 };
 
 /// One wake-up, in nanoseconds: the deadline, the monotonic clock's reading, and the wall clock
@@ -38,9 +38,10 @@ async fn sleeping_node(host: Host, recorder: Recorder<(String, Wakeup)>) -> std:
 
 fn run_sleepers(faults: &str, seed: u64) -> (Outcome, [Vec<Wakeup>; 2]) {
     let (registry, recorder) = recording_registry(sleeping_node);
-    let outcome = run_sampling_scenario(registry, faults, seed);
-    let of =
-        |name: &str| recorded(&recorder).into_iter().filter(|w| w.0 == name).map(|w| w.1).collect();
+    let outcome = run_hint_sampling(registry, faults, seed);
+    let of = |name: &str| {
+        clone_recorded(&recorder).into_iter().filter(|w| w.0 == name).map(|w| w.1).collect()
+    };
     (outcome, ["n1", "n2"].map(of))
 }
 
@@ -140,8 +141,8 @@ fn suspended_clock_loses_the_suspended_time() {
     for process in ["runs", "stops"] {
         let (registry, recorder) = recording_registry(record_arrivals);
         let rest = format!("on=n1 when=100ms lasts=400ms process={process}");
-        let outcome = run_sampling_scenario(registry, &fault_toml("clock_suspended", &rest), 1);
-        let all = recorded(&recorder);
+        let outcome = run_hint_sampling(registry, &fault_toml("clock_suspended", &rest), 1);
+        let all = clone_recorded(&recorder);
         let (frames, clock_ms) = *all.last().unwrap();
         // Messages are sent every 10 ms by n2's clock, which is unaffected.
         let lost_ms = (frames * 10) as i64 - clock_ms as i64;
@@ -176,7 +177,7 @@ fn clock_faults_have_no_effect_if_the_clock_is_unused() {
     for kind in ["clock_drift", "clock_step", "clock_strobe", "clock_suspended"] {
         let registry = registry_with_node(|_, _| std::future::pending());
         let rest = "on=n1 when=100ms lasts=400ms";
-        let outcome = run_sampling_scenario(registry, &fault_toml(kind, rest), 1);
+        let outcome = run_hint_sampling(registry, &fault_toml(kind, rest), 1);
         assert_eq!(effect_count(&outcome, kind), 0, "{kind}");
         assert!(outcome.faults.iter().any(|f| f.fired == 1), "{kind} never began");
     }

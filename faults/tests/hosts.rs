@@ -9,9 +9,9 @@ use seed::outcome::Outcome;
 use seed::workload::RetryHints;
 
 use crate::bench::{
-    HINT_SAMPLES, HintSample, Recorder, SAMPLING_SCENARIO, TOY_CLASS, effect_count, fault_toml,
-    faults_toml, ms, recorded, recording_registry, registry_with_node, replay_saved_plan,
-    run_sampling_scenario, tolerant_node,
+    HINT_SAMPLES, HINT_SAMPLING_SCENARIO, HintSample, Recorder, TOY_CLASS, clone_recorded,
+    effect_count, fault_toml, faults_toml, ms, recording_registry, registry_with_node,
+    replay_saved_plan, run_hint_sampling, tolerant_node,
 };
 
 // Processes and power.
@@ -28,8 +28,8 @@ async fn unsynced_writer(host: Host, recorder: Recorder<String>) -> std::io::Res
 
 fn count_boots(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
     let (registry, history) = recording_registry(unsynced_writer);
-    let outcome = run_sampling_scenario(registry, faults, seed);
-    let count = |name: &str| recorded(&history).iter().filter(|n| *n == name).count();
+    let outcome = run_hint_sampling(registry, faults, seed);
+    let count = |name: &str| clone_recorded(&history).iter().filter(|n| *n == name).count();
     (outcome, ["n1", "n2", "n3"].map(count))
 }
 
@@ -103,8 +103,8 @@ async fn two_task_node(host: Host, recorder: Recorder<String>) -> std::io::Resul
 fn run_task_panic(task: &str, lasts: &str) -> (Outcome, usize) {
     let (registry, history) = recording_registry(two_task_node);
     let rest = format!("on=n2 when=200ms lasts={lasts} task={task}");
-    let outcome = run_sampling_scenario(registry, &fault_toml("task_panic", &rest), 1);
-    let boots = recorded(&history).iter().filter(|n| *n == "n2").count();
+    let outcome = run_hint_sampling(registry, &fault_toml("task_panic", &rest), 1);
+    let boots = clone_recorded(&history).iter().filter(|n| *n == "n2").count();
     (outcome, boots)
 }
 
@@ -130,8 +130,8 @@ fn task_does_not_panic_if_the_fault_ends_before_its_poll() {
 fn sample_retry_hints(faults: &str, seed: u64) -> (Outcome, Vec<HintSample>) {
     HINT_SAMPLES.with(|urged| urged.lock().unwrap().clear());
     let outcome =
-        run_sampling_scenario(registry_with_node(|_, _| std::future::pending()), faults, seed);
-    (outcome, HINT_SAMPLES.with(recorded))
+        run_hint_sampling(registry_with_node(|_, _| std::future::pending()), faults, seed);
+    (outcome, HINT_SAMPLES.with(clone_recorded))
 }
 
 #[test]
@@ -202,10 +202,10 @@ fn run_power_loss_after(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u
     let (registry, history) = recording_registry(fsync_and_rename);
     let when = format!("when={{event=\"{event}\",on=\"n1\",nth={nth}}}");
     let line = fault_toml("power_loss", &format!("on=there {when} lasts=50ms"));
-    let outcome = run_sampling_scenario(registry, &line, 1);
+    let outcome = run_hint_sampling(registry, &line, 1);
     assert_eq!(outcome.fired.len(), 1);
     assert_eq!(outcome.fired[0].hosts, ["n1"]);
-    (outcome, recorded(&history))
+    (outcome, clone_recorded(&history))
 }
 
 #[test]
@@ -259,8 +259,8 @@ fn run_and_replay(lines: &str, seed: u64) -> [(String, String); 2] {
         (format!("{left:?}"), o.digest.clone())
     };
     let lines = faults_toml("when=0ms..800ms", lines);
-    let original = run_sampling_scenario(registry, &lines, seed);
-    let scenario = SAMPLING_SCENARIO.build(registry, &lines);
+    let original = run_hint_sampling(registry, &lines, seed);
+    let scenario = HINT_SAMPLING_SCENARIO.build(registry, &lines);
     let again = replay_saved_plan(&scenario, registry, (&original, seed), 1);
     [summarise(&original), summarise(&again)]
 }

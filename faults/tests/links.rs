@@ -14,8 +14,8 @@ use crate::chatter::{
     STREAM_TRAFFIC,
 };
 use crate::chatter::{
-    copies_by_message, fault_window_us, longest_arrival_gap_us, n1_fault_toml, run_traffic,
-    sent_in_window, total_effects, traffic_registry,
+    copies_by_message, fault_window_us, longest_arrival_gap_us, messages_sent_during,
+    n1_fault_toml, run_traffic, total_effects, traffic_registry,
 };
 
 /// Without faults, no message is late, corrupt or duplicated.
@@ -167,7 +167,7 @@ fn only_the_bridge_reaches_both_halves() {
         run_traffic(DATAGRAM_TRAFFIC, 5, &n1_fault_toml("network_bridge", ""), 1);
     assert!(total_effects(&outcome) > 100);
     let span = fault_window_us(&outcome);
-    let talks = |a, b| sent_in_window(&received, (a, b), span).next().is_some();
+    let talks = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     assert_eq!(reach(1), [2, 3, 4, 5]);
     for other in 2..=5 {
@@ -183,7 +183,7 @@ fn each_node_in_the_ring_reaches_two_neighbours() {
     let (received, outcome) =
         run_traffic(DATAGRAM_TRAFFIC, 5, &n1_fault_toml("network_ring", ""), 1);
     let span = fault_window_us(&outcome);
-    let talks = |a, b| sent_in_window(&received, (a, b), span).next().is_some();
+    let talks = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     let all: Vec<Vec<u64>> = (1..=5).map(reach).collect();
     assert!(all.iter().all(|near| near.len() == 2), "{all:?}");
@@ -197,7 +197,7 @@ fn held_messages_arrive_together_and_none_is_lost() {
         let (received, outcome) =
             run_traffic(traffic, 3, &n1_fault_toml("link_holds", "direction=out"), 1);
         let (begin, end) = fault_window_us(&outcome);
-        let during = sent_in_window(&received, (1, 2), (begin, end - 1_000));
+        let during = messages_sent_during(&received, (1, 2), (begin, end - 1_000));
         let held: Vec<u64> = during.map(|h| h.received_us).collect();
         assert!(held.iter().all(|at| *at >= end && *at < end + 5_000), "{held:?}");
         assert!(total_effects(&outcome) >= 2 * held.len() as u64);
@@ -242,7 +242,7 @@ fn half_open_blocks_existing_connections_but_not_new_ones() {
     let (received, outcome) =
         run_traffic(RECONNECTING_TRAFFIC, 3, &n1_fault_toml("link_half_open", ""), 1);
     let (begin, end) = fault_window_us(&outcome);
-    let during = sent_in_window(&received, (1, 2), (begin + 60_000, end));
+    let during = messages_sent_during(&received, (1, 2), (begin + 60_000, end));
     assert!(
         during.filter(|h| h.received_us < end).count() > 50,
         "new connections must deliver messages"
@@ -254,12 +254,14 @@ fn a_grey_link_is_slow_one_way() {
     let line = n1_fault_toml("link_grey", "factor=200 loss=10% direction=out");
     let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
     let span = fault_window_us(&outcome);
-    let usual =
-        sent_in_window(&received, (2, 1), span).map(ReceivedMessage::latency_us).max().unwrap();
+    let usual = messages_sent_during(&received, (2, 1), span)
+        .map(ReceivedMessage::latency_us)
+        .max()
+        .unwrap();
     let grey: Vec<u64> =
-        sent_in_window(&received, (1, 2), span).map(ReceivedMessage::latency_us).collect();
+        messages_sent_during(&received, (1, 2), span).map(ReceivedMessage::latency_us).collect();
     assert!(grey.iter().all(|us| *us > 8 * usual), "{usual} {grey:?}");
-    let sent = sent_in_window(&received, (2, 1), span).count();
+    let sent = messages_sent_during(&received, (2, 1), span).count();
     assert!(grey.len() < sent && grey.len() > sent / 2, "{} of {sent}", grey.len());
     assert!(total_effects(&outcome) > grey.len() as u64);
     let after = received.iter().filter(|h| h.sent_us > span.1 + 1_000);
@@ -275,11 +277,14 @@ fn only_messages_of_one_class_are_dropped() {
         let line = n1_fault_toml("class_lossy", "class=odd direction=in");
         let (received, outcome) = run_traffic(traffic, 3, &line, 1);
         let span = fault_window_us(&outcome);
-        assert_eq!(sent_in_window(&received, (2, 1), span).find(|h| h.sequence % 2 == 1), None);
-        let even = sent_in_window(&received, (2, 1), span).count();
+        assert_eq!(
+            messages_sent_during(&received, (2, 1), span).find(|h| h.sequence % 2 == 1),
+            None
+        );
+        let even = messages_sent_during(&received, (2, 1), span).count();
         assert!(even > 50, "{even}");
         assert!(
-            sent_in_window(&received, (1, 2), span).any(|h| h.sequence % 2 == 1),
+            messages_sent_during(&received, (1, 2), span).any(|h| h.sequence % 2 == 1),
             "the other direction must be unaffected"
         );
         assert!(
@@ -324,7 +329,7 @@ fn slow_reader_delays_messages_and_eventually_reads_all() {
     };
     assert_eq!(received.iter().find(quiet), None);
     assert!(
-        sent_in_window(&received, (2, 1), (begin, end)).count() > 100,
+        messages_sent_during(&received, (2, 1), (begin, end)).count() > 100,
         "delayed messages must be read"
     );
     assert!(longest_arrival_gap_us(&received, 1, 2) < 8_000, "the slow reader must keep sending");

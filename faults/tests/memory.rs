@@ -17,7 +17,7 @@ use seed::registry::Registry;
 use seed::run::{Options, run, run_observed};
 
 use crate::bench::{
-    Recorder, SAMPLING_SCENARIO, TestScenario, fault_toml, faults_toml, ms, recorded,
+    HINT_SAMPLING_SCENARIO, Recorder, TestScenario, clone_recorded, fault_toml, faults_toml, ms,
     recording_registry, registry_with_node, replay_saved_plan, run_expecting_pass,
 };
 
@@ -41,7 +41,7 @@ fn scenario_with_profile<'a>(profile_overrides: &'a [(&'a str, &'a str)]) -> Tes
     TestScenario {
         durations_toml: "duration = \"2s\"\nsettle = \"300ms\"",
         profile_overrides,
-        ..SAMPLING_SCENARIO
+        ..HINT_SAMPLING_SCENARIO
     }
 }
 
@@ -90,7 +90,7 @@ fn memory_events(
 }
 
 /// Returns the bytes that the server's collection number `index` freed, and those it left live.
-fn collected_bytes(faults: &str, index: usize) -> (u64, u64) {
+fn gc_freed_and_live_bytes(faults: &str, index: usize) -> (u64, u64) {
     let (registry, _) = recording_registry(|host, samples| {
         allocating_server(host, BufferStrategy::FreshPerRequest, samples)
     });
@@ -114,7 +114,7 @@ fn record_duration(samples: &Samples, host: &Host, what: &'static str, from: Mon
 }
 
 fn sample_values(samples: &Samples, host: &str, what: &str) -> Vec<u64> {
-    let of = recorded(samples).into_iter().filter(|s| s.0 == host && s.1 == what);
+    let of = clone_recorded(samples).into_iter().filter(|s| s.0 == host && s.1 == what);
     of.map(|s| s.2).collect()
 }
 
@@ -135,7 +135,7 @@ fn spawn_background_tasks(host: &Host, samples: &Samples) {
     drop(host.thread("worker").spawn("works", async move {
         loop {
             let from = own.clock().now();
-            thread.run(Work { kind: "toy", bytes: 0 }, || ()).await;
+            thread.run_job(Work { kind: "toy", bytes: 0 }, || ()).await;
             record_duration(&task_samples, &own, "work", from);
             own.clock().sleep(ms(1)).await;
         }
@@ -192,7 +192,7 @@ fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
     // 45 MB of garbage is freed. The 1 MB pool and the runtime's 4 MB remain.
     let expected = "took 185.000 ms, 45 MB freed, 5 MB live";
     assert!(collections[0].text.contains(expected), "{}", collections[0].text);
-    assert_eq!(collected_bytes("", 0), (45 * MB, 5 * MB));
+    assert_eq!(gc_freed_and_live_bytes("", 0), (45 * MB, 5 * MB));
     // A clock may be off by 50 parts per million.
     let late = |spans: Vec<u64>| spans.iter().filter(|us| **us > 184_980).count();
     assert_eq!(late(sample_values(&samples, "n1", "beat")), collections.len());
@@ -260,7 +260,7 @@ fn crash_during_a_collection_does_not_affect_the_next_boot() {
         let after = trace_events(&crashed, "n1", "collected");
         let next = after[which];
         assert!(next.at > (at + 1_000 + 200) * 1_000_000, "{kind}: {after:?}");
-        assert_eq!(collected_bytes(&fault_toml(kind, &rest), which).0, 45 * MB, "{kind}");
+        assert_eq!(gc_freed_and_live_bytes(&fault_toml(kind, &rest), which).0, 45 * MB, "{kind}");
         let works = sample_values(&samples, "n1", "work");
         assert!(works.iter().filter(|us| **us < 21_000).count() > 20, "{kind}: {works:?}");
     }

@@ -4,16 +4,16 @@
 use seed::outcome::Outcome;
 
 use crate::bench::{
-    IterationTiming, echo_and_fsync, effect_count, fault_toml, recorded, recording_registry,
-    run_sampling_scenario,
+    IterationTiming, clone_recorded, echo_and_fsync, effect_count, fault_toml, recording_registry,
+    run_hint_sampling,
 };
 
 /// Runs the nodes under `faults` and returns the outcome and n1's timings in milliseconds.
 fn run_echo_and_fsync(faults: &str) -> (Outcome, Vec<IterationTiming>) {
     let (registry, timings) = recording_registry(echo_and_fsync);
-    let outcome = run_sampling_scenario(registry, faults, 1);
+    let outcome = run_hint_sampling(registry, faults, 1);
     let in_ms = |(start, answer, sync)| (start / 1_000, answer / 1_000, sync / 1_000);
-    (outcome, recorded(&timings).into_iter().map(in_ms).collect())
+    (outcome, clone_recorded(&timings).into_iter().map(in_ms).collect())
 }
 
 fn format_fault_params(on: &str, when: u64, lasts: u64, rest: &str) -> String {

@@ -8,8 +8,8 @@ use seed::outcome::Outcome;
 use seed::registry::Registry;
 
 use crate::bench::{
-    IDLE_SCENARIO, Recorder, TOY_CLASS, TestScenario, echo_and_fsync, effect_count, fault_toml,
-    faults_toml, ms, recorded, recording_registry, registry_with_node, replay_saved_plan,
+    IDLE_SCENARIO, Recorder, TOY_CLASS, TestScenario, clone_recorded, echo_and_fsync, effect_count,
+    fault_toml, faults_toml, ms, recording_registry, registry_with_node, replay_saved_plan,
     tolerant_node,
 };
 
@@ -52,7 +52,7 @@ const STOP_FAULT_PARAMS: &str = "on=n1 when=100ms lasts=200ms";
 fn a_stopped_node_is_booted_when_the_fault_ends() {
     let (registry, history) = stoppable_node(50);
     let outcome = run_idle_scenario(registry, &fault_toml("stop", STOP_FAULT_PARAMS), 1);
-    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
+    assert_eq!(clone_recorded(&history), ["boots", "ends", "boots"]);
     assert_eq!(effect_count(&outcome, "stop"), 1);
 }
 
@@ -60,7 +60,7 @@ fn a_stopped_node_is_booted_when_the_fault_ends() {
 fn a_node_that_stops_slowly_is_booted_as_soon_as_it_has_ended() {
     let (registry, history) = stoppable_node(400);
     let outcome = run_idle_scenario(registry, &fault_toml("stop", STOP_FAULT_PARAMS), 1);
-    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
+    assert_eq!(clone_recorded(&history), ["boots", "ends", "boots"]);
     assert_eq!(effect_count(&outcome, "stop"), 1);
 }
 
@@ -68,7 +68,7 @@ fn a_node_that_stops_slowly_is_booted_as_soon_as_it_has_ended() {
 fn node_still_stopping_at_the_heal_is_restarted_afterwards() {
     let (registry, history) = stoppable_node(920);
     run_idle_scenario(registry, &fault_toml("stop", "on=n1 when=100ms"), 1);
-    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
+    assert_eq!(clone_recorded(&history), ["boots", "ends", "boots"]);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn stops_crashes_and_power_losses_nest() {
             1,
         );
         let (ended, stops) = if kind == "stop" { (1, 1) } else { (0, 0) };
-        let history = recorded(&history);
+        let history = clone_recorded(&history);
         assert_eq!(history.iter().filter(|s| **s == "ends").count(), ended, "{kind}: {history:?}");
         assert_eq!(history.iter().filter(|s| **s == "boots").count(), 2, "{kind}: {history:?}");
         assert_eq!(effect_count(&inside, "stop"), stops, "{kind}");
@@ -96,8 +96,8 @@ fn stops_crashes_and_power_losses_nest() {
             &format!("{}{outer}", fault_toml("stop", STOP_FAULT_PARAMS)),
             1,
         );
-        let boots = recorded(&history).iter().filter(|s| **s == "boots").count();
-        assert_eq!(boots, 2, "{kind}: {:?}", recorded(&history));
+        let boots = clone_recorded(&history).iter().filter(|s| **s == "boots").count();
+        assert_eq!(boots, 2, "{kind}: {:?}", clone_recorded(&history));
     }
 }
 
@@ -106,7 +106,7 @@ fn a_pause_delays_the_stop_and_nothing_is_lost() {
     let (registry, history) = stoppable_node(10);
     let pause = fault_toml("pause", "on=n1 when=90ms lasts=400ms");
     run_idle_scenario(registry, &format!("{}{pause}", fault_toml("stop", STOP_FAULT_PARAMS)), 1);
-    assert_eq!(recorded(&history), ["boots", "ends", "boots"]);
+    assert_eq!(clone_recorded(&history), ["boots", "ends", "boots"]);
 }
 
 // disk_full
@@ -147,13 +147,13 @@ fn full_disk_rejects_writes_and_recovers() {
     let outcome =
         run_idle_scenario(registry, &format!("{first}{}", fault_toml("disk_full", second)), 1);
     let refused: Vec<u64> =
-        recorded(&history).into_iter().filter(|(_, ok)| !ok).map(|(at, _)| at).collect();
+        clone_recorded(&history).into_iter().filter(|(_, ok)| !ok).map(|(at, _)| at).collect();
     assert_eq!(effect_count(&outcome, "disk_full"), refused.len() as u64);
     let first = refused[0];
     let last = refused[refused.len() - 1];
     // The node's times are offset from the load phase by the boot, so compare only their range.
     assert!(refused.len() > 20 && last - first < 410, "{refused:?}");
-    assert!(recorded(&history).iter().any(|(at, ok)| *ok && *at > last), "it never recovers");
+    assert!(clone_recorded(&history).iter().any(|(at, ok)| *ok && *at > last), "it never recovers");
 }
 
 // Clocks.
@@ -181,7 +181,7 @@ async fn sleeping_node(host: Host, recorder: Recorder<(String, u64, i64)>) -> st
 fn run_sleepers(faults: &str, seed: u64) -> (Outcome, u64, u64, Vec<i64>) {
     let (registry, history) = recording_registry(sleeping_node);
     let outcome = run_idle_scenario(registry, faults, seed);
-    let history = recorded(&history);
+    let history = clone_recorded(&history);
     let rings = |name: &str| history.iter().filter(|s| s.0 == name).count() as u64;
     let steps = history.iter().filter(|s| s.0 == "n1").map(|s| s.2).collect();
     (outcome, rings("n1"), rings("n2"), steps)
@@ -223,7 +223,7 @@ const FIXED_LATENCY_SCENARIO: TestScenario<'_> =
 fn run_echo_and_fsync(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
     let (registry, history) = recording_registry(echo_and_fsync);
     let outcome = FIXED_LATENCY_SCENARIO.run_expecting_pass(registry, faults, seed);
-    let history = recorded(&history);
+    let history = clone_recorded(&history);
     let worst =
         (history.iter().map(|s| s.1).max().unwrap(), history.iter().map(|s| s.2).max().unwrap());
     let last = history.last().unwrap();

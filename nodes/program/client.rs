@@ -88,7 +88,7 @@ fn run_operation<T: Future<Output = CommandResult> + Send + 'static>(
         let statuses = query_statuses(&machine, &members, within.min(DISCOVERY_TIMEOUT))?;
         let others =
             discover_addresses(&machine, &members, &statuses, within.min(DISCOVERY_TIMEOUT));
-        members = merge_members(&members, &statuses, &others);
+        members = merge_discovered_members(&members, &statuses, &others);
     }
     let (tx, rx) = mpsc::channel();
     let host = machine.host();
@@ -167,7 +167,7 @@ fn discover_addresses(
 /// Builds the member list, sorted by id. A node that responded keeps its command-line address, and
 /// other members get their discovered address. Addresses that did not respond get the unused ids in
 /// order; a wrong guess only costs one attempt.
-fn merge_members(
+fn merge_discovered_members(
     members: &Members,
     statuses: &[StatusResult],
     discovered: &[(u64, Addr)],
@@ -243,7 +243,7 @@ mod tests {
         let status = Status { leader: 3, index: 0, hash: 0, keys: 0 };
         let statuses = [Ok((3, status)), Err("away".into()), Ok((1, status)), Ok((1, status))];
         let pairs = |discovered: &[(u64, Addr)]| -> Vec<(u64, String)> {
-            let all = merge_members(&members, &statuses, discovered).all;
+            let all = merge_discovered_members(&members, &statuses, discovered).all;
             all.into_iter().map(|m| (m.id, m.client_addr.0.to_string())).collect()
         };
         let expected = |all: &[(u64, &str)]| -> Vec<(u64, String)> {

@@ -225,7 +225,7 @@ fn read_config_doc(
     for at in 0..doc.count_tables("member") {
         contents.members.extend(read_member(&mut reader, &format!("member.{at}")));
     }
-    reader.fields("config", "", fields, &mut |name, text| config.set(name, text));
+    reader.read_fields("config", "", fields, &mut |name, text| config.set(name, text));
     reader.finish();
     if reader.problems.is_empty() {
         contents.members.sort_by_key(|member| member.id);

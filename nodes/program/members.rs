@@ -72,7 +72,7 @@ pub async fn run_membership_change(
     within: Duration,
 ) -> CommandResult {
     match client.members(within).await {
-        Err(why) => CommandResult::NoAnswer { reason: why.to_string() },
+        Err(why) => CommandResult::ReadUnanswered { reason: why.to_string() },
         Ok(members) if matches!(change, MembershipChange::None) => {
             CommandResult::Members { members }
         }

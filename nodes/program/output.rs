@@ -40,7 +40,7 @@ pub enum CommandResult {
     /// The command may or may not have been applied.
     OutcomeUnknown { reason: String },
     /// A read got no response.
-    NoAnswer { reason: String },
+    ReadUnanswered { reason: String },
 }
 
 impl From<Outcome> for CommandResult {
@@ -67,7 +67,7 @@ impl From<GetResult> for CommandResult {
             GetResult::Missing => {
                 CommandResult::NotApplied { reason: "there is no such key".to_string() }
             }
-            GetResult::Fail(why) => CommandResult::NoAnswer { reason: why.to_string() },
+            GetResult::Fail(why) => CommandResult::ReadUnanswered { reason: why.to_string() },
         }
     }
 }
@@ -76,7 +76,7 @@ impl From<RangeResult> for CommandResult {
     fn from(listing: RangeResult) -> CommandResult {
         match listing {
             RangeResult::Items { items, more } => CommandResult::Items { items, has_more: more },
-            RangeResult::Fail(why) => CommandResult::NoAnswer { reason: why.to_string() },
+            RangeResult::Fail(why) => CommandResult::ReadUnanswered { reason: why.to_string() },
         }
     }
 }
@@ -91,7 +91,7 @@ impl CommandResult {
                 ("not_done", 1)
             }
             CommandResult::OutcomeUnknown { .. } => ("unknown", 6),
-            CommandResult::NoAnswer { .. } => ("no_answer", 6),
+            CommandResult::ReadUnanswered { .. } => ("no_answer", 6),
         }
     }
 
@@ -100,7 +100,7 @@ impl CommandResult {
         match self {
             CommandResult::NotApplied { reason }
             | CommandResult::OutcomeUnknown { reason }
-            | CommandResult::NoAnswer { reason } => Some(reason),
+            | CommandResult::ReadUnanswered { reason } => Some(reason),
             _ => None,
         }
     }
@@ -137,7 +137,7 @@ impl CommandResult {
             }
             CommandResult::NotApplied { reason }
             | CommandResult::OutcomeUnknown { reason }
-            | CommandResult::NoAnswer { reason } => {
+            | CommandResult::ReadUnanswered { reason } => {
                 object["why"] = (&**reason).into();
             }
         }
@@ -183,7 +183,7 @@ pub fn print_result(
         (OutputFormat::Human, CommandResult::OutcomeUnknown { reason: why }) => {
             print_stderr(format_args!("unknown: {why}"))
         }
-        (OutputFormat::Human, CommandResult::NoAnswer { reason: why }) => {
+        (OutputFormat::Human, CommandResult::ReadUnanswered { reason: why }) => {
             print_stderr(format_args!("no answer: {why}"))
         }
     }
@@ -246,13 +246,13 @@ fn id_mismatch_messages(members: &Members, file: &Path, statuses: &[StatusResult
 
 /// Returns the member id at an address: the one that the node reported, or else the one in the
 /// config file.
-fn member_id(member: &Member, from_file: bool, status: &StatusResult) -> Option<u64> {
+fn resolve_member_id(member: &Member, from_file: bool, status: &StatusResult) -> Option<u64> {
     status.as_ref().ok().map(|(me, _)| *me).or(from_file.then_some(member.id))
 }
 
 fn status_json(member: &Member, from_file: bool, status: &StatusResult) -> Value {
     let mut object = json!({
-        "member": member_id(member, from_file, status),
+        "member": resolve_member_id(member, from_file, status),
         "client": member.client_addr.0,
         "reachable": status.is_ok(),
     });
@@ -272,8 +272,8 @@ fn format_status_table(members: &Members, from_file: bool, statuses: &[StatusRes
     let cells = ["member", "address", "state", "index", "keys", "hash"].map(String::from);
     let mut rows = vec![cells];
     for (member, statuses) in members.all.iter().zip(statuses) {
-        let id =
-            member_id(member, from_file, statuses).map_or("?".to_string(), |id| format!("n{id}"));
+        let id = resolve_member_id(member, from_file, statuses)
+            .map_or("?".to_string(), |id| format!("n{id}"));
         let addr = member.client_addr.0.clone();
         rows.push(match statuses {
             Err(_) => [id, addr, "no answer".into(), "-".into(), "-".into(), "-".into()],

@@ -23,7 +23,7 @@ use crate::process::{
 
 /// Returns a node type's fixture directory for each format, with the output that a client read from
 /// it.
-fn format_fixtures(kind: &str) -> Vec<(PathBuf, String)> {
+fn list_format_fixtures(kind: &str) -> Vec<(PathBuf, String)> {
     let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats");
     let formats = (1..).map(|format| all.join(format!("{kind}_{format}")));
     let found = |data_dir: PathBuf| {
@@ -121,7 +121,7 @@ impl FixtureNode {
 #[test]
 fn released_store_formats_open_without_data_loss() {
     let _exclusive = lock_out_other_tests();
-    for (number, (data_dir, expected)) in (1..).zip(format_fixtures("store")) {
+    for (number, (data_dir, expected)) in (1..).zip(list_format_fixtures("store")) {
         let mut node = FixtureNode::from_fixture("store", &data_dir, &format!("format-{number}"));
         node.start();
         assert_eq!(node.run_client(&["range"]), expected);
@@ -168,7 +168,7 @@ async fn fetch_topic_lines(cluster: &Cluster, consumer: &Consumer, topic: &str) 
 }
 
 /// Returns all records of the topic `records`, and a new producer id.
-fn records_and_producer_id(node: &FixtureNode) -> (String, i64) {
+fn records_and_new_producer_id(node: &FixtureNode) -> (String, i64) {
     with_client(node, async |cluster, consumer| {
         let lines = fetch_topic_lines(cluster, consumer, "records").await;
         (lines, cluster.producer_id(WAIT_TIMEOUT).await.unwrap().0)
@@ -188,14 +188,14 @@ fn read_recreated_topic(node: &FixtureNode) -> (String, Option<i64>) {
 #[test]
 fn released_broker_formats_open_without_data_loss() {
     let _exclusive = lock_out_other_tests();
-    for (number, (data_dir, expected)) in (1..).zip(format_fixtures("broker")) {
+    for (number, (data_dir, expected)) in (1..).zip(list_format_fixtures("broker")) {
         let mut node = FixtureNode::from_fixture("broker", &data_dir, &format!("format-{number}"));
         let before = read_all_files(&data_dir);
         // The last producer id that `formats/write` used.
         let mut latest = 4000;
         for _ in 0..2 {
             node.start();
-            let (records, producer) = records_and_producer_id(&node);
+            let (records, producer) = records_and_new_producer_id(&node);
             assert_eq!(records, expected);
             assert!(producer > latest, "a producer id is never reused");
             latest = producer;
@@ -214,7 +214,7 @@ fn released_broker_formats_open_without_data_loss() {
 #[test]
 fn log_start_offset_and_committed_offsets_are_restored() {
     let _exclusive = lock_out_other_tests();
-    let (data_dir, _) = format_fixtures("broker").swap_remove(1);
+    let (data_dir, _) = list_format_fixtures("broker").swap_remove(1);
     // Use different addresses than the other broker test.
     let peer_and_client_addrs = [7001, 8001].map(|port| unique_loopback_addr(60, port));
     let mut node = FixtureNode {
@@ -234,7 +234,7 @@ fn log_start_offset_and_committed_offsets_are_restored() {
 fn future_format_is_rejected_and_left_untouched() {
     let _exclusive = lock_out_other_tests();
     for kind in ["store", "broker"] {
-        let (data_dir, _) = format_fixtures(kind).pop().expect("a format");
+        let (data_dir, _) = list_format_fixtures(kind).pop().expect("a format");
         let node = FixtureNode::from_fixture(kind, &data_dir, "later");
         fs::write(node.data_dir().join("kind"), format!("{kind} 1000\n")).unwrap();
         let before = read_all_files(&node.data_dir());

@@ -301,15 +301,15 @@ fn print_result_row(
 }
 
 /// Runs `work`, prints its result, and asserts that memory grows by at most `MAX_GROWTH_KB`.
-fn assert_memory_bounded(
+fn assert_default_memory_limit(
     broker: &BrokerProcess,
     what: &str,
     work: impl FnOnce() -> BrokerReaction,
 ) -> BrokerReaction {
-    assert_memory_within(MAX_GROWTH_KB, broker, what, work)
+    assert_memory_limit(MAX_GROWTH_KB, broker, what, work)
 }
 
-fn assert_memory_within(
+fn assert_memory_limit(
     max_growth_kb: u64,
     broker: &BrokerProcess,
     what: &str,
@@ -449,8 +449,9 @@ fn malicious_messages_are_rejected_with_bounded_memory() {
     println!("\n{:48} {:10} {:>12} {:>10} {:>10}", "", "response", "time", "peak", "retained");
     for (what, bytes, error) in hostile_messages() {
         let begin = Instant::now();
-        let reaction =
-            assert_memory_bounded(&broker, what, || send_on_new_connection(&broker, &bytes, error));
+        let reaction = assert_default_memory_limit(&broker, what, || {
+            send_on_new_connection(&broker, &bytes, error)
+        });
         let refused = matches!(
             reaction,
             BrokerReaction::ClosedConnection | BrokerReaction::Response(Some(_))
@@ -458,38 +459,39 @@ fn malicious_messages_are_rejected_with_bounded_memory() {
         assert!(refused && begin.elapsed() < RESPONSE_TIMEOUT, "{what}: {reaction:?}");
     }
     let huge_fetch = "a fetch with max_bytes of 2^31-1";
-    let reaction = assert_memory_bounded(&broker, huge_fetch, || {
+    let reaction = assert_default_memory_limit(&broker, huge_fetch, || {
         send_on_new_connection(&broker, &fetch_request(0, 0, i32::MAX), usize::MAX)
     });
     assert_eq!(reaction, BrokerReaction::Response(None));
     let long_fetch = "a fetch that waits 24 days for 2^31-1 bytes";
-    assert_memory_bounded(&broker, long_fetch, || {
+    assert_default_memory_limit(&broker, long_fetch, || {
         send_on_new_connection(&broker, &fetch_request(i32::MAX, i32::MAX, i32::MAX), usize::MAX)
     });
-    let unread = assert_memory_bounded(&broker, "200,000 fetches with unread responses", || {
-        send_without_reading(&broker)
-    });
+    let unread =
+        assert_default_memory_limit(&broker, "200,000 fetches with unread responses", || {
+            send_without_reading(&broker)
+        });
     assert_ne!(
         unread,
         BrokerReaction::Response(None),
         "the broker accepted all requests without backpressure"
     );
     let before = broker.proc_status_kb("VmRSS");
-    assert_memory_bounded(&broker, "once more", || send_without_reading(&broker));
+    assert_default_memory_limit(&broker, "once more", || send_without_reading(&broker));
     let leaked = broker.proc_status_kb("VmRSS").saturating_sub(before);
     assert!(leaked < MAX_GROWTH_KB / 4, "the memory was not released: {leaked} kB");
     let all = "600 MB of records with acks=0";
     let taken =
-        assert_memory_within(MAX_FLOOD_GROWTH_KB, &broker, all, || flood_with_records(&broker));
+        assert_memory_limit(MAX_FLOOD_GROWTH_KB, &broker, all, || flood_with_records(&broker));
     assert_eq!(taken, BrokerReaction::Response(None), "no record is rejected");
     // Recent records stay cached for readers, and the allocator retains some more. A second flood
     // adds nothing.
     let baseline_rss = broker.proc_status_kb("VmRSS").max(baseline_rss);
-    let again = assert_memory_within(MAX_FLOOD_GROWTH_KB, &broker, "once more", || {
+    let again = assert_memory_limit(MAX_FLOOD_GROWTH_KB, &broker, "once more", || {
         flood_with_records(&broker)
     });
     assert_eq!(again, BrokerReaction::Response(None), "no record is rejected");
-    let many = assert_memory_bounded(&broker, "2,000 idle connections", || {
+    let many = assert_default_memory_limit(&broker, "2,000 idle connections", || {
         open_idle_connections(&broker, 2000)
     });
     assert_eq!(many, BrokerReaction::ClosedConnection);

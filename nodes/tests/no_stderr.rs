@@ -23,7 +23,7 @@ fn broken_pipe() -> Stdio {
 }
 
 /// Builds a command for the program with these arguments, discarding its stdout.
-fn command_without_stdout(args: &[&str]) -> Command {
+fn command_with_null_stdout(args: &[&str]) -> Command {
     let mut command = program_command(args);
     command.stdout(Stdio::null());
     command
@@ -41,7 +41,7 @@ fn exercise_node(name: &str, stderr: Stdio, signal: Signal) {
     let [peer, client] = listeners.map(|it| it.local_addr().unwrap().to_string());
     let data = dir.display().to_string();
     let args = ["store", "--me", "1", "--data", &data, "--peers", &peer, "--clients", &client];
-    let node = ChildProcess::start(command_without_stdout(&args).stderr(stderr));
+    let node = ChildProcess::start(command_with_null_stdout(&args).stderr(stderr));
     wait_for("the node to listen", || TcpStream::connect(&client).ok());
     let run_client = |args: &[&str], stdout: Option<Stdio>, stderr: Stdio| {
         let args = [args, &["--clients", &client, "--within", "30s"]].concat();
@@ -76,10 +76,13 @@ fn node_keeps_running_with_unwritable_stderr() {
 fn usage_errors_keep_their_exit_code_with_unwritable_stderr() {
     let _exclusive = lock_out_other_tests();
     for stderr in [dev_full(), broken_pipe()] {
-        assert_eq!(run_for_exit_code(command_without_stdout(&["sttus"]).stderr(stderr)), Some(64));
+        assert_eq!(
+            run_for_exit_code(command_with_null_stdout(&["sttus"]).stderr(stderr)),
+            Some(64)
+        );
     }
     for args in [&["store"][..], &["get", "k"], &["get", "k", "--clients", "nonsense"]] {
-        assert_eq!(run_for_exit_code(command_without_stdout(args).stderr(dev_full())), Some(64));
+        assert_eq!(run_for_exit_code(command_with_null_stdout(args).stderr(dev_full())), Some(64));
     }
     assert_eq!(
         run_for_exit_code(program_command(&["--help"]).stdout(dev_full()).stderr(dev_full())),

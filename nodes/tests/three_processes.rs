@@ -24,7 +24,7 @@ fn numbers_after(log: &str, before: &str) -> Vec<u64> {
 
 /// Returns the number of fsyncs in a node's last boot, from when it started serving until its
 /// graceful shutdown.
-fn syncs_of_last_boot(cluster: &ProcessCluster, id: u64) -> u64 {
+fn count_syncs_in_last_boot(cluster: &ProcessCluster, id: u64) -> u64 {
     let log = cluster.read_log(id);
     let at = |text: &str| {
         let line = log.lines().rfind(|line| line.contains(text));
@@ -118,7 +118,7 @@ fn count_syncs_of_pair(
     cluster.wait_for_leader();
     cluster.put_all(&mut cluster.new_client(client), 0..writes);
     cluster.stop_all();
-    two.map(|id| syncs_of_last_boot(cluster, id))
+    two.map(|id| count_syncs_in_last_boot(cluster, id))
 }
 
 /// With two of three nodes running, the quorum needs both. A client that waits for each response

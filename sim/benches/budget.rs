@@ -40,7 +40,7 @@ The last three columns divide the seed's instructions by its number of messages,
 const REDIS_SCENARIO: &str = "sim/benches/redis.toml";
 const TIMING_ROUNDS: usize = 5;
 /// How many copies of each check or metric are run to measure their cost.
-const OVERHEAD_COPIES: usize = 3;
+const CHECK_AND_METRIC_COPIES: usize = 3;
 
 fn cpu_time() -> Duration {
     let t = clock_gettime(ClockId::ProcessCPUTime);
@@ -137,15 +137,15 @@ impl BenchRunner {
     /// Returns the fractions of a seed's CPU time that are spent on checks and on metrics.
     ///
     /// Removing the checks would change the run, because it would have no final fault and no settle
-    /// phase. So the same run is repeated with `OVERHEAD_COPIES` copies of each check, or of each
+    /// phase. So the same run is repeated with `CHECK_AND_METRIC_COPIES` copies of each check, or of each
     /// metric, and the cost is derived from the extra time.
-    fn measure_overheads(&self, scenario: &Arc<Scenario>, seeds: u64) -> (f64, f64) {
+    fn check_and_metric_overheads(&self, scenario: &Arc<Scenario>, seeds: u64) -> (f64, f64) {
         let extra_checks = Scenario {
-            checks: vec![scenario.checks.clone(); OVERHEAD_COPIES].concat(),
+            checks: vec![scenario.checks.clone(); CHECK_AND_METRIC_COPIES].concat(),
             ..Scenario::clone(scenario)
         };
         let extra_checks = Arc::new(extra_checks);
-        let extra_metrics = leak(registry_with_metric_copies(OVERHEAD_COPIES));
+        let extra_metrics = leak(registry_with_metric_copies(CHECK_AND_METRIC_COPIES));
         let [mut usual_time, mut checks_time, mut metrics_time] = [Duration::ZERO; 3];
         for seed in 0..=seeds {
             let time_seed = |scenario: &Arc<Scenario>, registry: &'static Registry| {
@@ -168,7 +168,8 @@ impl BenchRunner {
             }
         }
         let fraction = |more: Duration| {
-            (more.as_secs_f64() / usual_time.as_secs_f64() - 1.0) / (OVERHEAD_COPIES - 1) as f64
+            (more.as_secs_f64() / usual_time.as_secs_f64() - 1.0)
+                / (CHECK_AND_METRIC_COPIES - 1) as f64
         };
         (fraction(checks_time), fraction(metrics_time))
     }
@@ -220,7 +221,7 @@ fn run_benchmarks(
     print(&format!("\n- Peak memory of `{}`: {peak} MB.", rows[0].name));
     if named.is_empty() {
         let (checks, metrics) =
-            bench.measure_overheads(&bench.load_scenario(&BenchRow::new("swarm", 1))?, 60);
+            bench.check_and_metric_overheads(&bench.load_scenario(&BenchRow::new("swarm", 1))?, 60);
         let checks = 100.0 * checks;
         let metrics = 100.0 * metrics;
         print(&format!(

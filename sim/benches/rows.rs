@@ -4,7 +4,7 @@
 //! A row named "ten times ..." scales up a row above it, and should have the same cost per poll.
 
 /// A small cluster without faults. Each row sets its workload.
-const QUIET_SCENARIO: &str = "sim/benches/quiet.toml";
+const FAULT_FREE_SCENARIO: &str = "sim/benches/quiet.toml";
 /// The same cluster with mild faults, and with checks.
 const FAULTS_SCENARIO: &str = "sim/benches/troubled.toml";
 
@@ -46,7 +46,7 @@ impl<'a> BenchRow<'a> {
         BenchRow { cpu_time_budget, ..self }
     }
 
-    const fn check_in_ci(self) -> BenchRow<'a> {
+    const fn with_ci_check(self) -> BenchRow<'a> {
         BenchRow { checked_in_ci: true, ..self }
     }
 }
@@ -60,26 +60,26 @@ pub const BENCH_ROWS: &[BenchRow<'static>] = &[
     BenchRow::new("snapshot_starves_heartbeat", 1),
     BenchRow::new("fsync_stall_loses_lease", 1),
     BenchRow::new("interval_bloats_wal", 1),
-    BenchRow::new("swarm", 10).with_budget("30 ms").check_in_ci(),
-    BenchRow::new("swarm_broker", 3).check_in_ci(),
+    BenchRow::new("swarm", 10).with_budget("30 ms").with_ci_check(),
+    BenchRow::new("swarm_broker", 3).with_ci_check(),
     BenchRow::new("swarm_busy", 3),
     BenchRow::new("swarm_calm", 3),
     BenchRow::new("swarm_members", 3),
     BenchRow::new("swarm_service", 3),
     BenchRow::new("swarm_three", 3),
-    BenchRow::new(QUIET_SCENARIO, 50)
+    BenchRow::new(FAULT_FREE_SCENARIO, 50)
         .with_overrides("start-up of a seed", STARTUP_ONLY_OVERRIDES)
         .with_budget("0.2 ms")
-        .check_in_ci(),
-    BenchRow::new(QUIET_SCENARIO, 10)
+        .with_ci_check(),
+    BenchRow::new(FAULT_FREE_SCENARIO, 10)
         .with_overrides("five idle nodes, 10 s", IDLE_OVERRIDES)
         .with_budget("4 ms")
-        .check_in_ci(),
-    BenchRow::new(QUIET_SCENARIO, 2)
+        .with_ci_check(),
+    BenchRow::new(FAULT_FREE_SCENARIO, 2)
         .with_overrides("10,000 proposals", &[])
         .with_budget("80 ms")
-        .check_in_ci(),
-    BenchRow::new(QUIET_SCENARIO, 1).with_overrides(
+        .with_ci_check(),
+    BenchRow::new(FAULT_FREE_SCENARIO, 1).with_overrides(
         "ten times the log",
         &[("count", "100000"), ("cluster.config.snapshot_every", "1000000")],
     ),

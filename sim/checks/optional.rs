@@ -16,7 +16,7 @@ pub(crate) mod producer {
 
     /// The number of records that the event drops from the queue unsent.
     pub(crate) fn dropped_record_count(fact: &ObservedEvent<'_>) -> Option<u64> {
-        let ProducerEvent::DroppedByShrinking { count } = fact.get()? else { return None };
+        let ProducerEvent::OmittedByShrunkPlan { count } = fact.get()? else { return None };
         Some(*count)
     }
 }
@@ -44,7 +44,7 @@ pub(crate) mod partition_lease {
 
     /// The partition, fencing token and expiry (on the host's monotonic clock) of the lease that
     /// the event reports.
-    pub(crate) fn reported_lease(fact: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
+    pub(crate) fn lease_from_event(fact: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
         let GridEvent::LeaseHeld { partition, token, until_ns } = fact.get()? else { return None };
         Some((*partition, *token, *until_ns))
     }
@@ -56,7 +56,7 @@ pub(crate) mod partition_lease {
 
     pub(crate) enum GridEvent {}
 
-    pub(crate) fn reported_lease(_: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
+    pub(crate) fn lease_from_event(_: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
         None
     }
 }

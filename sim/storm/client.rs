@@ -62,7 +62,7 @@ impl Client {
 
     /// Records a write after the service has acknowledged it. Prefer [`Client::invoke_write`],
     /// which gives the checks more information.
-    pub fn wrote(&self, key: &str, value: &str) {
+    pub fn record_acked_write(&self, key: &str, value: &str) {
         println!(
             "{{\"f\": \"write\", \"key\": {}, \"in\": {}}}",
             json_string(key),
@@ -70,10 +70,22 @@ impl Client {
         );
     }
 
+    /// The released name of [`Self::record_acked_write`].
+    #[doc(hidden)]
+    pub fn wrote(&self, key: &str, value: &str) {
+        self.record_acked_write(key, value)
+    }
+
     /// Records a read after the service has responded. `value` is `None` if the key is missing.
-    pub fn read(&self, key: &str, value: Option<&str>) {
+    pub fn record_read(&self, key: &str, value: Option<&str>) {
         let value = json_string_or_null(value);
         println!("{{\"f\": \"read\", \"key\": {}, \"out\": {value}}}", json_string(key));
+    }
+
+    /// The released name of [`Self::record_read`].
+    #[doc(hidden)]
+    pub fn read(&self, key: &str, value: Option<&str>) {
+        self.record_read(key, value)
     }
 }
 

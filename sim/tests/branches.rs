@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{program, seeds};
 
-fn run_first_json(line: &str) -> Value {
+fn run_json_first_line(line: &str) -> Value {
     program::run_json(line).into_iter().next().expect("the command prints a JSON object")
 }
 
@@ -20,14 +20,14 @@ fn run_expecting_rejection(line: &str) -> (Option<i32>, String) {
 
 #[test]
 fn branch_matches_its_seed_until_the_branch_point() {
-    let diff = run_first_json("diff swarm@3 swarm@3 --branch 2.5s:1");
+    let diff = run_json_first_line("diff swarm@3 swarm@3 --branch 2.5s:1");
     assert_eq!(diff["same"], false);
     for side in diff["first"].as_array().expect("an array with one event per run") {
         assert!(side["at_ns"].as_u64().expect("a time") >= 2_500_000_000, "{side}");
     }
-    let other = run_first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:2");
+    let other = run_json_first_line("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:2");
     assert_eq!(other["same"], false, "different branches should be different runs");
-    let again = run_first_json("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:1");
+    let again = run_json_first_line("diff swarm@3 --branch 2.5s:1 swarm@3 --branch 2.5s:1");
     assert_eq!(again["same"], true, "a branch is reproducible");
 }
 
@@ -36,19 +36,19 @@ fn branch_saved_as_a_plan_replays() {
     let dir = program::scratch_dir("branches_plan");
     let plan = dir.join("plan.toml");
     let line = format!("run swarm --seed 3 --branch 2.5s:1 --keep-plan {}", plan.display());
-    let first = run_first_json(&line);
+    let first = run_json_first_line(&line);
     let line = format!("run swarm --plan {}", plan.display());
-    assert_eq!(first["digest"], run_first_json(&line)["digest"]);
+    assert_eq!(first["digest"], run_json_first_line(&line)["digest"]);
 }
 
 #[test]
 fn diff_accepts_a_trace_file_instead_of_a_run() {
     let dir = program::scratch_dir("branches_trace");
     let file = dir.join("trace.jsonl");
-    run_first_json(&format!("run leader_crash --seed 4 --keep-trace {}", file.display()));
+    run_json_first_line(&format!("run leader_crash --seed 4 --keep-trace {}", file.display()));
     let line = format!("diff {} leader_crash@4", file.display());
-    assert_eq!(run_first_json(&line)["same"], true);
-    let diff = run_first_json(&format!("{line} --set cluster.config.heartbeat=20ms"));
+    assert_eq!(run_json_first_line(&line)["same"], true);
+    let diff = run_json_first_line(&format!("{line} --set cluster.config.heartbeat=20ms"));
     assert_eq!(diff["same"], false);
     assert!(!diff["hosts"].as_array().expect("a list").is_empty());
     std::fs::write(&file, "{}\n").expect("the trace file is writable");
@@ -59,7 +59,7 @@ fn diff_accepts_a_trace_file_instead_of_a_run() {
 
 #[test]
 fn state_reports_hosts_without_changing_the_run() {
-    let state = run_first_json("state leader_crash --seed 4 --at 1.5s --host n1");
+    let state = run_json_first_line("state leader_crash --seed 4 --at 1.5s --host n1");
     let hosts = state["hosts"].as_array().expect("a list");
     assert_eq!((hosts.len(), hosts[0]["host"].as_str()), (1, Some("n1")));
     let files = hosts[0]["files"].as_array().expect("a list");
@@ -72,9 +72,12 @@ fn state_reports_hosts_without_changing_the_run() {
     assert!(tasks.iter().any(|t| t["waits_for"] == "an incoming connection"), "{tasks:?}");
     // `--at` accepts seconds as the timeline prints them, and `end` for the last instant.
     let us = |ns: &Value| ns.as_u64().expect("a time") / 1_000;
-    assert_eq!(us(&run_first_json("state leader_crash --seed 4 --at 1.967")["at_ns"]), 1_967_000);
+    assert_eq!(
+        us(&run_json_first_line("state leader_crash --seed 4 --at 1.967")["at_ns"]),
+        1_967_000
+    );
     let run = program::run_scenario("leader_crash --seed 4");
-    let end = run_first_json("state leader_crash --seed 4 --at end");
+    let end = run_json_first_line("state leader_crash --seed 4 --at end");
     assert_eq!(us(&end["at_ns"]), us(&run["virtual_ns"]));
     let (code, err) = run_expecting_rejection("state leader_crash --seed 4 --at 1h");
     assert!(code == Some(64) && err.contains("before the time given with --at"), "{code:?} {err}");
@@ -84,7 +87,7 @@ fn state_reports_hosts_without_changing_the_run() {
 
 /// Returns whether `cause` finds that the failure went from unlikely to certain at a power loss.
 fn is_caused_by_power_loss(failing: &str) -> bool {
-    let cause = run_first_json(&format!("cause {failing} --branches 12"));
+    let cause = run_json_first_line(&format!("cause {failing} --branches 12"));
     assert_eq!(cause["check"], "one_vote_per_term");
     let interval =
         cause["knee"].as_array().expect("the interval in which the failure becomes certain");
@@ -95,7 +98,7 @@ fn is_caused_by_power_loss(failing: &str) -> bool {
     let last = failure_rate(branch_points.last().expect("at least one branch point"));
     let dir = program::scratch_dir("branches_cause");
     let plan = dir.join("plan.toml");
-    run_first_json(&format!("run {failing} --keep-plan {}", plan.display()));
+    run_json_first_line(&format!("run {failing} --keep-plan {}", plan.display()));
     let plan_text = std::fs::read_to_string(&plan).expect("a plan");
     let mut faults_in_interval = Vec::new();
     let mut kind = String::new();
@@ -165,7 +168,7 @@ fn cause_explains_the_unexpected_violation() {
         seeds.iter().find(both).expect("a seed that fails both the expected check and another one");
     let line = format!("cause {args} --seed {} --branches 2 --rungs 2 --rounds 1", seed["seed"]);
     let other = checks(seed).into_iter().find(|check| *check != expected);
-    assert_eq!(run_first_json(&line)["check"].as_str(), other.as_deref(), "{seed}");
+    assert_eq!(run_json_first_line(&line)["check"].as_str(), other.as_deref(), "{seed}");
 }
 
 #[test]

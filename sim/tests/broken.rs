@@ -207,12 +207,12 @@ fn malformed_files() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 
 /// Collects error messages for a golden file, and any problems found with them.
 #[derive(Default)]
-struct ErrorLog {
+struct ErrorMessageChecker {
     text: String,
     problems: Vec<String>,
 }
 
-impl ErrorLog {
+impl ErrorMessageChecker {
     /// Runs the program, and records a problem unless it exits with `code` and its error contains
     /// all `phrases`.
     fn expect_error(
@@ -254,7 +254,7 @@ fn errors_for_broken_files_are_golden() {
     fs::write(dir.join("sound.toml"), VALID_SCENARIO).unwrap();
     let valid_output = wavetank_command(&dir, &["show", "sound.toml"]).output().unwrap();
     assert!(valid_output.status.success(), "{valid_output:?}");
-    let mut log = ErrorLog::default();
+    let mut log = ErrorMessageChecker::default();
     for InvalidEdit { name, old_text: old, new_text, error_location: location, error_phrases } in
         INVALID_EDITS
     {
@@ -306,7 +306,7 @@ fn errors_for_broken_plans_are_golden() {
             "in format 2, written by version 9.1.0; this program reads format 1",
         ),
     ];
-    let mut log = ErrorLog::default();
+    let mut log = ErrorMessageChecker::default();
     for (name, bytes, phrase) in plans {
         let file = format!("{name}.toml");
         fs::write(dir.join(&file), bytes).unwrap();
@@ -339,7 +339,7 @@ fn usage_errors_are_golden() {
         ("sweep swarm --unknown-max 101%", "0% to 100%"),
         ("merge here", "--out"),
     ];
-    let mut log = ErrorLog::default();
+    let mut log = ErrorMessageChecker::default();
     for (line, phrase) in cases {
         let arguments: Vec<&str> = line.split(' ').collect();
         log.expect_error(project_root(), line, &arguments, 64, &[phrase]);

@@ -12,7 +12,7 @@ use kernel::registry::{Definition, NoParams, workload};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 /// Returns the registry entry of the `bystander` workload.
-pub fn bystander_definition() -> Definition<Arc<dyn Workload>> {
+pub fn bystander_registry_entry() -> Definition<Arc<dyn Workload>> {
     workload("bystander", "Nothing.", |_: NoParams| Ok(BystanderWorkload))
 }
 

@@ -110,7 +110,7 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
 
 /// Returns the value of each predicted row with seed 0. For a row with several metrics, this is the
 /// last divided by the first.
-fn predicted_row_values(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
+fn simulate_predicted_claims(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
     let outcome = run(scenario, registry(), &Options::seed(0)).expect("the scenario runs");
     let metric = |name: &str| outcome.measure(name).map(kernel::check::Measure::number);
     let value_of = |row: &ClaimRow| match &row.simulated {
@@ -127,10 +127,10 @@ fn predicted_row_values(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
 
 /// Constants that affect only fitted rows. A table transaction takes half a millisecond, which
 /// matters only for 10 KB writes, and the constant was fitted to their throughput.
-const FIT_ONLY_CONSTANTS: [&str; 1] = ["cost.table_write.base"];
+const FITTED_ROW_ONLY_CONSTANTS: [&str; 1] = ["cost.table_write.base"];
 
 /// For each constant, the scenario most likely to show its effect. This only shortens the search.
-const SCENARIO_HINTS: [(&str, &str); 5] = [
+const LIKELY_SCENARIO_BY_CONSTANT: [(&str, &str); 5] = [
     ("cost.interpreter.base", "index_lock_never_holds_log"),
     ("cost.snapshot_serialize.per_mb", "snapshots_cost_all_data"),
     ("cost.table_read.per_mb", "compressed_writes_1mb"),
@@ -161,14 +161,14 @@ fn every_fitted_constant_affects_a_prediction() {
     all.retain(|s| s.claims.rows.iter().any(|row| row.role == ClaimRole::Predicted));
     all.sort_by_key(|s| Reverse(s.ci.seeds));
     let mut before = BTreeMap::new();
-    for known in FIT_ONLY_CONSTANTS {
+    for known in FITTED_ROW_ONLY_CONSTANTS {
         let exists = constants.iter().any(|(_, constant)| constant == known);
         assert!(exists, "{known} is no longer a fitted constant");
     }
-    constants.retain(|(_, constant)| !FIT_ONLY_CONSTANTS.contains(&constant.as_str()));
+    constants.retain(|(_, constant)| !FITTED_ROW_ONLY_CONSTANTS.contains(&constant.as_str()));
     for (profile, constant) in constants {
         let mut scenarios: Vec<_> = all.iter().filter(|s| s.head.profile.0 == profile).collect();
-        scenarios.sort_by_key(|s| !SCENARIO_HINTS.contains(&(&constant, &s.name)));
+        scenarios.sort_by_key(|s| !LIKELY_SCENARIO_BY_CONSTANT.contains(&(&constant, &s.name)));
         let moved = scenarios.into_iter().any(|scenario| {
             let known = scenario.profile.constants.iter().find(|c| c.name == constant);
             let Some((value, _)) = known.and_then(|known| scale_constant(&known.value, 120)) else {
@@ -178,9 +178,9 @@ fn every_fitted_constant_affects_a_prediction() {
             let mut sets = shortening_overrides(scenario);
             let before = before
                 .entry(name.clone())
-                .or_insert_with(|| predicted_row_values(&load_scenario(name, &sets)));
+                .or_insert_with(|| simulate_predicted_claims(&load_scenario(name, &sets)));
             sets.push((format!("profile.{constant}.value"), value));
-            let after = predicted_row_values(&load_scenario(name, &sets));
+            let after = simulate_predicted_claims(&load_scenario(name, &sets));
             before
                 .iter()
                 .any(|(row, b)| after.get(row).is_some_and(|a| (a / b - 1.0).abs() > 0.005))
@@ -189,18 +189,18 @@ fn every_fitted_constant_affects_a_prediction() {
     }
 }
 
-const CLAIMS_SCENARIO: &str = "sim/tests/claimed.toml";
+const REPRODUCE_SCENARIO_PATH: &str = "sim/tests/claimed.toml";
 
 #[test]
 fn small_claims_report_is_golden() {
-    let output = run_wavetank(&["reproduce", CLAIMS_SCENARIO, "--jobs", "1"]);
+    let output = run_wavetank(&["reproduce", REPRODUCE_SCENARIO_PATH, "--jobs", "1"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert_golden("claimed.txt", &String::from_utf8_lossy(&output.stdout));
 }
 
 #[test]
 fn json_output_has_every_row_with_all_keys() {
-    let output = run_json(&format!("reproduce {CLAIMS_SCENARIO} --seeds 0..3")).remove(0);
+    let output = run_json(&format!("reproduce {REPRODUCE_SCENARIO_PATH} --seeds 0..3")).remove(0);
     let rows = output["rows"].as_array().unwrap();
     let keys = [
         "claim",
@@ -280,7 +280,7 @@ fn errors_for_broken_claims_are_golden() {
         ("varies", ("[cluster]", "varies = [\"cluster.host\"]\n[cluster]"), "`cluster.hosts`?"),
     ];
     let dir = scratch_dir("broken-claims");
-    let valid = fs::read_to_string(project_root().join(CLAIMS_SCENARIO)).unwrap();
+    let valid = fs::read_to_string(project_root().join(REPRODUCE_SCENARIO_PATH)).unwrap();
     let mut log = String::new();
     let mut problems = Vec::new();
     for (name, (old, new), phrase) in cases {

@@ -49,12 +49,12 @@ fn recovery_by_tcp_retransmission_takes_much_longer() {
 fn follower_detects_a_lost_fetch_response() {
     const PARTITION_MS: f64 = 6_500.0;
     // The reconnect backoff plus the connect timeout, each twice the maximum wait of a fetch.
-    const MAX_RECONNECT_MS: f64 = 2.0 * 2.0 * 500.0;
+    const MAX_RECOVERY_DELAY_MS: f64 = 2.0 * 2.0 * 500.0;
     for seed in 0..4 {
         let outcome = run_scenario(&format!("sim/tests/cut_replica.toml --seed {seed}"));
         assert_eq!(outcome["verdict"], "pass", "{outcome}");
         let delay_ms = outcome["measures"]["write_max"].as_f64().expect("a write") - PARTITION_MS;
-        assert!(delay_ms <= MAX_RECONNECT_MS, "seed {seed}: {delay_ms} ms");
+        assert!(delay_ms <= MAX_RECOVERY_DELAY_MS, "seed {seed}: {delay_ms} ms");
     }
 }
 

@@ -40,7 +40,7 @@ fn assert_near_published(label: &str, simulated: f64, published: f64, tolerance:
 /// Returns the probability of a split vote among `s` live servers out of `n`, with uniformly
 /// distributed timeouts. `l` is the message latency as a fraction of the timeout range. A vote
 /// splits if too many servers time out within `l` of the first.
-fn split_vote_probability(n: u64, s: u64, l: f64) -> f64 {
+fn split_vote_formula(n: u64, s: u64, l: f64) -> f64 {
     let choose = |k: u64| (1..=k).map(|i| (s - k + i) as f64 / i as f64).product::<f64>();
     let min_candidates = s - n / 2;
     (min_candidates..=s)
@@ -59,7 +59,7 @@ fn closed_form_matches_the_dissertation() {
         (9, 6, 0.2, 34.5),
         (9, 5, 0.2, 67.2),
     ] {
-        let computed = split_vote_probability(n, s, l) * 100.0;
+        let computed = split_vote_formula(n, s, l) * 100.0;
         assert!((computed - percent).abs() < 0.06, "{n} {s} {l}: {computed}");
     }
 }
@@ -74,7 +74,7 @@ fn split_vote_rate_matches_the_closed_form() {
             [latency.as_str(), "cluster.config.election_timeout=1s..2s", "workload.0.lasts=3s"];
         let all = sweep_metric_values("cold_start_elects", 800, &sets, "elections_split");
         let seeds = all.len() as f64;
-        let probability = split_vote_probability(5, 4, l);
+        let probability = split_vote_formula(5, 4, l);
         let split_seeds = all.iter().filter(|terms| **terms > 0.0).count() as f64;
         let std_error = (seeds * probability * (1.0 - probability)).sqrt();
         let deviation = (split_seeds - seeds * probability).abs();

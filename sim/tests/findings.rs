@@ -10,14 +10,14 @@ use crate::program::{project_root, run_json, run_scenario, scratch_dir, wavetank
 use crate::seeds;
 
 /// Returns the command line for a sweep of three seeds, of which the second fails.
-fn forgotten_vote_sweep_args() -> String {
+fn vote_bug_sweep_args() -> String {
     let seed = seeds::recorded_seed("forgotten_vote");
     format!("sweep swarm --seeds {}..{} --plant vote_before_fsync", seed - 1, seed + 2)
 }
 
 /// Returns the command line for a sweep of four seeds starting at `first`, with an injected bug
 /// that a different check catches.
-fn restamped_sweep_args(first: u64) -> String {
+fn restamp_bug_sweep_args(first: u64) -> String {
     format!("sweep swarm --seeds {first}..{} --plant old_entries_restamped", first + 4)
 }
 
@@ -41,7 +41,7 @@ fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let files = "--junit @/j.xml --markdown @/page.md --failed-seeds @/failed";
     let (code, _, stderr) =
-        run_with_state_dir(&dir, &format!("{} {files}", forgotten_vote_sweep_args()), true);
+        run_with_state_dir(&dir, &format!("{} {files}", vote_bug_sweep_args()), true);
     let seed = seeds::recorded_seed("forgotten_vote");
     let failing = format!("swarm --seed {seed} --plant vote_before_fsync");
     let rerun_command = &format!("cargo wavetank run {failing}");
@@ -79,7 +79,7 @@ fn two_sweeps_have_the_same_failure_in_some_seed() {
     let kinds = |first: u64| {
         run_with_state_dir(
             &dir,
-            &format!("{} --known @/{first}.jsonl --remember", restamped_sweep_args(first)),
+            &format!("{} --known @/{first}.jsonl --remember", restamp_bug_sweep_args(first)),
             false,
         );
         fs::read_to_string(dir.join(format!("{first}.jsonl"))).unwrap_or_default()
@@ -92,7 +92,7 @@ fn two_sweeps_have_the_same_failure_in_some_seed() {
 
 #[test]
 fn only_failures_missing_from_the_known_file_are_new() {
-    let votes = forgotten_vote_sweep_args();
+    let votes = vote_bug_sweep_args();
     let first = seeds::recorded_seed("restamped_entries");
     let dir = scratch_dir("findings_known");
     let known = "--known @/known.jsonl";
@@ -104,14 +104,14 @@ fn only_failures_missing_from_the_known_file_are_new() {
     assert_eq!(
         run_with_state_dir(
             &dir,
-            &format!("{} {known} --remember", restamped_sweep_args(first)),
+            &format!("{} {known} --remember", restamp_bug_sweep_args(first)),
             false
         )
         .0,
         1
     );
     // Different seeds with the same kind of failure.
-    let later = format!("{} {known}", restamped_sweep_args(first + 4));
+    let later = format!("{} {known}", restamp_bug_sweep_args(first + 4));
     let (code, stdout, _) =
         run_with_state_dir(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
     assert!(code == 0 && stdout.contains("seen before") && !stdout.contains("FAIL"), "{stdout}");
@@ -151,10 +151,8 @@ fn only_failures_missing_from_the_known_file_are_new() {
 /// Reads the sample file of format `known 1`.
 #[test]
 fn known_failures_from_an_earlier_version_are_recognised() {
-    let line = format!(
-        "{} --known sim/tests/released/known_1.jsonl --new-only",
-        forgotten_vote_sweep_args()
-    );
+    let line =
+        format!("{} --known sim/tests/released/known_1.jsonl --new-only", vote_bug_sweep_args());
     assert_eq!(run_with_state_dir(&scratch_dir("findings_sample"), &line, false).0, 0);
 }
 

@@ -185,7 +185,7 @@ fn registry() -> Registry {
             Config::validate,
             run_node,
         )],
-        workloads: vec![bystander::bystander_definition()],
+        workloads: vec![bystander::bystander_registry_entry()],
         faults: faults::words(),
         checks,
         ..Registry::default()

@@ -39,7 +39,7 @@ fn stopped_sweep_does_not_pass_and_can_be_resumed() {
     let session = new_session();
     let sweep = Sweep::new(&session, sweep_config("stopped", 100)).unwrap();
     let open = sweep.open().unwrap();
-    let handle = open.handle();
+    let handle = open.shared_handle();
     let stop = Arc::new(AtomicBool::new(false));
     let flag = stop.clone();
     let observer = move |_: SweepEvent<'_>| flag.store(true, Ordering::SeqCst);

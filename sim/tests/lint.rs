@@ -26,7 +26,7 @@ tokio = { version = "1", default-features = false, features = ["rt", "sync", "ti
 "#;
 
 /// Lines of code, each with the banned item that it uses.
-const BANNED_USES: [(&str, &str); 21] = [
+const BANNED_API_SNIPPETS: [(&str, &str); 21] = [
     ("let _ = std::time::Instant::now();", "std::time::Instant::now"),
     ("let _ = std::time::SystemTime::now();", "std::time::SystemTime::now"),
     ("std::thread::sleep(std::time::Duration::ZERO);", "std::thread::sleep"),
@@ -57,7 +57,7 @@ fn every_banned_use_is_flagged_with_an_alternative() {
     let dir = scratch_dir("lint");
     fs::write(dir.join("Cargo.toml"), LINT_FIXTURE_MANIFEST).unwrap();
     fs::copy(project_root().join("Cargo.lock"), dir.join("Cargo.lock")).unwrap();
-    let body: String = BANNED_USES.iter().map(|(line, _)| format!("{line}\n")).collect();
+    let body: String = BANNED_API_SNIPPETS.iter().map(|(line, _)| format!("{line}\n")).collect();
     fs::write(dir.join("lib.rs"), format!("\n#[rustfmt::skip] pub fn all() {{\n{body}}}\n"))
         .unwrap();
     let output = Command::new("cargo")
@@ -69,7 +69,7 @@ fn every_banned_use_is_flagged_with_an_alternative() {
         .expect("cargo clippy runs");
     let messages = parse_json_lines(&output.stdout);
     assert!(!messages.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
-    for (i, (line, banned)) in BANNED_USES.iter().enumerate() {
+    for (i, (line, banned)) in BANNED_API_SNIPPETS.iter().enumerate() {
         let entry = format!("path = \"{banned}\", reason = \"");
         let rest = rules.split_once(&entry).unwrap_or_else(|| panic!("{banned} is not banned")).1;
         let reason = rest.split('"').next().unwrap();

@@ -13,7 +13,7 @@ fn run_command(arguments: &[&str]) -> (i32, String, String) {
 }
 
 /// Returns the line for `key` that `show` prints with `profile` and the `overrides`.
-fn shown_line_for_key(profile: &str, overrides: &[&str], key: &str) -> String {
+fn show_output_line(profile: &str, overrides: &[&str], key: &str) -> String {
     let set = format!("profile={profile}");
     let mut arguments = vec!["show", "leader_crash", "--set", &set];
     for setting in overrides {
@@ -51,14 +51,14 @@ fn every_profile_file_is_a_profile_or_a_cost_file() {
 #[test]
 fn values_record_their_source_file() {
     let key = "profile.cost.crc32c.per_mb.value";
-    let line = shown_line_for_key("chronik_localhost", &[], key);
+    let line = show_output_line("chronik_localhost", &[], key);
     assert!(line.contains("sim/profiles/measured_x86.toml:"), "{line}");
-    let line = shown_line_for_key("chronik_localhost", &[], "profile.cores.value");
+    let line = show_output_line("chronik_localhost", &[], "profile.cores.value");
     assert!(line.contains("sim/profiles/chronik_localhost.toml:"), "{line}");
-    let line = shown_line_for_key("chronik_localhost", &["cost.crc32c.per_mb=1us"], key);
+    let line = show_output_line("chronik_localhost", &["cost.crc32c.per_mb=1us"], key);
     assert_eq!(line, format!("{key} 1us --set"));
     // Any profile can use measured costs.
-    let line = shown_line_for_key("ssd_lan", &["measured=measured_x86"], key);
+    let line = show_output_line("ssd_lan", &["measured=measured_x86"], key);
     assert!(line.contains("sim/profiles/measured_x86.toml:"), "{line}");
     let (code, _, err) = run_command(&[
         "show",

@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::{excerpt, update};
 
 /// Returns the path and text of every page.
-pub fn read_all_pages(root: &Path) -> Vec<(String, String)> {
+pub fn read_doc_pages(root: &Path) -> Vec<(String, String)> {
     let pages = fs::read_dir(root.join("sim/docs")).expect("sim/docs exists");
     let mut paths: Vec<_> = pages.map(|page| page.expect("a page").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
@@ -35,7 +35,7 @@ pub struct ConsoleTranscript {
 /// Returns the transcripts whose command line begins with `program`.
 pub fn find_transcripts(root: &Path, program: &'static str) -> Vec<ConsoleTranscript> {
     let mut found = Vec::new();
-    for (page, text) in read_all_pages(root) {
+    for (page, text) in read_doc_pages(root) {
         for (line, shown) in code_blocks(&text, "console").iter().filter_map(|b| b.split_once('\n'))
         {
             if let Some(arguments) = line.strip_prefix("$ ").and_then(|l| l.strip_prefix(program)) {

@@ -30,7 +30,7 @@ const SEEDS_PER_SEARCH_STEP: u64 = 4;
 /// A search gives up after `max_seeds_per_catch` times this many seeds.
 const SEARCH_BUDGET_FACTOR: u64 = 5;
 /// The check name under which a stopped node is reported.
-const KERNEL_CHECK: &str = "kernel";
+const NODE_FAILURE_CHECK: &str = "kernel";
 
 /// The checks that may eventually fail once logs or states have diverged.
 pub const DIVERGENCE_CHECKS: &[&str] = &[
@@ -54,7 +54,7 @@ pub struct BugCase {
     pub catching_check: &'static str,
     consequent_checks: &'static [&'static str],
     earlier_checks: &'static [&'static str],
-    can_stop_node: bool,
+    allows_node_failure: bool,
     pub scenario: &'static str,
     max_seeds_per_catch: u64,
 }
@@ -71,7 +71,7 @@ pub const fn bug_case(
         catching_check: check,
         consequent_checks: &[],
         earlier_checks: &[],
-        can_stop_node: false,
+        allows_node_failure: false,
         scenario,
         max_seeds_per_catch,
     }
@@ -110,13 +110,13 @@ pub fn failed_checks_in_sweep(test: &str, line: &str) -> BTreeSet<String> {
     failed_checks_by_seed(test, line).into_values().flatten().collect()
 }
 
-pub fn only_check(check: &str) -> BTreeSet<String> {
+pub fn singleton_check_set(check: &str) -> BTreeSet<String> {
     BTreeSet::from([check.to_string()])
 }
 
 impl BugCase {
     /// Allows the bug to fail the checks in `consequences` as well.
-    pub const fn may_also_fail(self, consequences: &'static [&'static str]) -> BugCase {
+    pub const fn allow_failed_checks(self, consequences: &'static [&'static str]) -> BugCase {
         BugCase { consequent_checks: consequences, ..self }
     }
 
@@ -126,8 +126,8 @@ impl BugCase {
     }
 
     /// Allows the bug to stop a node.
-    pub const fn may_stop_node(self) -> BugCase {
-        BugCase { can_stop_node: true, ..self }
+    pub const fn allow_node_failure(self) -> BugCase {
+        BugCase { allows_node_failure: true, ..self }
     }
 
     /// Runs `seeds` with the `muted` checks, and returns the failed checks by seed. Ignores a
@@ -140,8 +140,8 @@ impl BugCase {
         let mute: String = muted.iter().map(|check| format!(" --mute {check}")).collect();
         let BugCase { bug_name: name, scenario, .. } = self;
         let mut failed = run_seeds_one_by_one(&format!("{scenario} --plant {name}{mute}"), seeds);
-        if self.can_stop_node {
-            failed.values_mut().for_each(|checks| checks.retain(|c| c != KERNEL_CHECK));
+        if self.allows_node_failure {
+            failed.values_mut().for_each(|checks| checks.retain(|c| c != NODE_FAILURE_CHECK));
             failed.retain(|_, checks| !checks.is_empty());
         }
         failed
@@ -189,7 +189,7 @@ impl BugCase {
     fn isolates_its_check(&self, seed: u64) -> bool {
         let BugCase { catching_check, consequent_checks, earlier_checks, .. } = self;
         // The report of a stopped node cannot be muted.
-        if *catching_check == KERNEL_CHECK {
+        if *catching_check == NODE_FAILURE_CHECK {
             return true;
         }
         let related = consequent_checks
@@ -199,7 +199,7 @@ impl BugCase {
             .copied()
             .filter(|c| c != catching_check);
         let mut muted: BTreeSet<&str> = related.collect();
-        if self.run_seeds([seed], &muted).get(&seed) != Some(&only_check(catching_check)) {
+        if self.run_seeds([seed], &muted).get(&seed) != Some(&singleton_check_set(catching_check)) {
             return false;
         }
         muted.insert(catching_check);
@@ -255,8 +255,9 @@ impl BugCase {
 /// Asserts that `seeds` pass without an injected bug. Each seed runs only in the first test that
 /// requests it.
 fn assert_pass_without_bug(scenario: &'static str, seeds: Range<u64>) {
-    static CLAIMED_SEEDS: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
-    let unclaimed = seeds.filter(|seed| CLAIMED_SEEDS.lock().unwrap().insert((scenario, *seed)));
+    static BUG_FREE_SEEDS_STARTED: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
+    let unclaimed =
+        seeds.filter(|seed| BUG_FREE_SEEDS_STARTED.lock().unwrap().insert((scenario, *seed)));
     let failed = run_seeds_one_by_one(scenario, unclaimed);
     assert!(failed.is_empty(), "{scenario} fails without an injected bug: {failed:?}");
 }

@@ -14,7 +14,8 @@ use std::collections::BTreeSet;
 use kernel::registry::Claim;
 
 use crate::planted::{
-    BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case, failed_checks_in_sweep, only_check,
+    BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case, failed_checks_in_sweep,
+    singleton_check_set,
 };
 use crate::{
     plants_broker, plants_disk, plants_grid, plants_host, plants_judge, plants_members, plants_net,
@@ -28,11 +29,11 @@ const LEADER_DISK_LAG_SCENARIO: &str = "sim/tests/leader_disk_lags.toml";
 
 /// Bugs that send a message or act on data before it is durable.
 const FSYNC_BUGS: &[BugCase] = &[
-    bug_case("ack_before_fsync", "fsync_before_ack", SWARM_SCENARIO, 20).may_stop_node(),
+    bug_case("ack_before_fsync", "fsync_before_ack", SWARM_SCENARIO, 20).allow_node_failure(),
     bug_case("vote_before_fsync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
     bug_case("vote_not_persisted", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
     bug_case("hardstate_without_sync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100)
-        .may_also_fail(&["leader_completeness", "election_safety"]),
+        .allow_failed_checks(&["leader_completeness", "election_safety"]),
     bug_case("request_before_fsync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
     bug_case("compact_before_snapshot_durable", "kernel", SWARM_SCENARIO, 10),
 ];
@@ -40,7 +41,7 @@ const FSYNC_BUGS: &[BugCase] = &[
 /// If a leader counts its own entries before they are durable, the next leader may lack them.
 const LEADER_DISK_BUGS: &[BugCase] = &[
     bug_case("own_log_before_fsync", "leader_completeness", LEADER_DISK_LAG_SCENARIO, 20)
-        .may_also_fail(DIVERGENCE_CHECKS),
+        .allow_failed_checks(DIVERGENCE_CHECKS),
     bug_case("own_log_before_fsync", "acked_durable", LEADER_DISK_LAG_SCENARIO, 20)
         .detected_earlier_by(&[
             "leader_completeness",
@@ -55,15 +56,15 @@ const LEADER_DISK_BUGS: &[BugCase] = &[
 const SESSION_BUGS: &[BugCase] = &[
     // A command that is applied twice may also make the history non-linearizable.
     bug_case("session_forgotten", "exactly_once", SWARM_SCENARIO, 50)
-        .may_also_fail(&["linearizable"]),
+        .allow_failed_checks(&["linearizable"]),
     bug_case("session_not_in_snapshot", "exactly_once", SWARM_SCENARIO, 100)
-        .may_also_fail(&["state_machine_safety"]),
+        .allow_failed_checks(&["state_machine_safety"]),
 ];
 
 /// Bugs that acknowledge a batch before it is applied.
 const BATCH_BUGS: &[BugCase] =
     &[bug_case("batch_acked_before_applied", "acked_durable", "sim/tests/stored.toml", 20)
-        .may_also_fail(DIVERGENCE_CHECKS)];
+        .allow_failed_checks(DIVERGENCE_CHECKS)];
 
 /// Bugs in deciding when a leader may serve reads without a quorum.
 const LEASE_BUGS: &[BugCase] = &[
@@ -110,7 +111,7 @@ fn lease_without_drift_allowance_is_caught() {
     let failed_in = |line: &str| failed_checks_in_sweep("drifting_leader", line);
     assert!(failed_in(args).is_empty(), "no check should fail if `lease_drift` covers the drift");
     let too_small = failed_in(&format!("{args} --set lease_drift=0%"));
-    assert_eq!(too_small, only_check("lease_exclusive"));
+    assert_eq!(too_small, singleton_check_set("lease_exclusive"));
 }
 
 /// Returns the test cases of all tables.

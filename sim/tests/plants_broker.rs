@@ -43,26 +43,29 @@ const EARLY_LOSS_CHECKS: &[&str] = &[
 /// Bugs in ISR tracking, and premature acknowledgements.
 const REPLICATION_BUGS: &[BugCase] = &[
     bug_case("acked_at_write", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
-    bug_case("all_means_min_isr", "isr_rules", SWARM_SCENARIO, 10).may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
+    bug_case("all_means_min_isr", "isr_rules", SWARM_SCENARIO, 10)
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("watermark_is_furthest", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("fetch_beyond_watermark", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("follower_acks_before_sync", "consumer_below_high_watermark", SWARM_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
-    bug_case("unclean_elected", "isr_rules", SWARM_SCENARIO, 20).may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
+    bug_case("unclean_elected", "isr_rules", SWARM_SCENARIO, 20)
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("min_isr_ignored", "isr_rules", SWARM_SCENARIO, 20),
-    bug_case("joins_isr_early", "isr_rules", SWARM_SCENARIO, 10).may_also_fail(DATA_LOSS_CHECKS),
+    bug_case("joins_isr_early", "isr_rules", SWARM_SCENARIO, 10)
+        .allow_failed_checks(DATA_LOSS_CHECKS),
 ];
 
 /// Bugs tested for the data loss that they eventually cause.
 const DATA_LOSS_BUGS: &[BugCase] = &[
     bug_case("acked_at_write", "acked_never_lost", POWER_LOSS_SCENARIO, 20)
-        .may_also_fail(&["idempotent_once"])
+        .allow_failed_checks(&["idempotent_once"])
         .detected_earlier_by(EARLY_LOSS_CHECKS),
     bug_case("isr_shrunk_locally", "high_watermark_monotonic", SWARM_SCENARIO, 40)
-        .may_also_fail(DATA_LOSS_CHECKS)
+        .allow_failed_checks(DATA_LOSS_CHECKS)
         .detected_earlier_by(INCOMPLETE_REPLICA_CHECKS),
 ];
 
@@ -70,28 +73,28 @@ const DATA_LOSS_BUGS: &[BugCase] = &[
 /// not a violation, but failing to compensate for the loss is.
 const DAMAGED_DISK_BUGS: &[BugCase] = &[
     bug_case("rests_unmarked", "acked_never_lost", TAIL_BIT_ROT_SCENARIO, 40)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("emptied_in_sync", "acked_never_lost", WIPED_BROKER_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("emptied_in_sync", "acked_never_lost", WIPED_JOINER_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("registration_unchecked", "acked_never_lost", STALE_FETCH_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
 ];
 
 /// Bugs in leader epochs and log truncation.
 const EPOCH_BUGS: &[BugCase] = &[
     bug_case("truncates_to_watermark", "replicas_equal_below_high_watermark", SWARM_SCENARIO, 20)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("epoch_unchecked", "replicas_equal_below_high_watermark", SWARM_SCENARIO, 60)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("restart_keeps_epoch", "epoch_monotonic", SWARM_SCENARIO, 10)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("restart_keeps_epoch", "offsets_unique_and_gapless", SWARM_SCENARIO, 20)
-        .may_also_fail(DATA_LOSS_CHECKS)
+        .allow_failed_checks(DATA_LOSS_CHECKS)
         .detected_earlier_by(&["epoch_monotonic"]),
     bug_case("wait_outlives_epoch", "no_ack_after_epoch_end", SWARM_SCENARIO, 60)
-        .may_also_fail(&["isr_rules"]),
+        .allow_failed_checks(&["isr_rules"]),
 ];
 
 /// Bugs in deduplicating retried batches.
@@ -100,11 +103,11 @@ const PRODUCER_BUGS: &[BugCase] = &[
     // A new leader without producer state accepts a later batch first, and then treats the earlier
     // one as a duplicate.
     bug_case("producers_not_rebuilt", "idempotent_once", SWARM_SCENARIO, 20)
-        .may_also_fail(&["acked_never_lost"]),
+        .allow_failed_checks(&["acked_never_lost"]),
     // A batch that is mistaken for another producer's duplicate is acknowledged with the offset of
     // that producer's batch.
     bug_case("producer_id_reused", "idempotent_once", SWARM_SCENARIO, 60)
-        .may_also_fail(&["acked_never_lost", "offsets_unique_and_gapless"]),
+        .allow_failed_checks(&["acked_never_lost", "offsets_unique_and_gapless"]),
 ];
 
 /// Bugs in consumer groups.
@@ -112,11 +115,11 @@ const GROUP_BUGS: &[BugCase] = &[
     // Unassigned partitions are never read, and two members with the same partition overwrite each
     // other's offsets.
     bug_case("part_of_leader", "one_owner_per_generation", CONSUMER_GROUP_SCENARIO, 2)
-        .may_also_fail(&["commits_never_lost", "group_settles"]),
+        .allow_failed_checks(&["commits_never_lost", "group_settles"]),
     bug_case("old_generation_commits", "old_generation_fenced", CONSUMER_GROUP_SCENARIO, 4)
-        .may_also_fail(&["commits_never_lost"]),
+        .allow_failed_checks(&["commits_never_lost"]),
     bug_case("commit_before_log", "commits_never_lost", CONSUMER_GROUP_SCENARIO, 10)
-        .may_also_fail(&["old_generation_fenced"]),
+        .allow_failed_checks(&["old_generation_fenced"]),
     bug_case("offsets_read_anywhere", "commits_never_lost", CONSUMER_GROUP_SCENARIO, 10),
     bug_case("offset_one_ahead", "none_skipped", CONSUMER_GROUP_SCENARIO, 2),
     bug_case("silence_ignored", "group_settles", CONSUMER_GROUP_SCENARIO, 10),
@@ -125,7 +128,7 @@ const GROUP_BUGS: &[BugCase] = &[
 /// Bugs in retention.
 const RETENTION_BUGS: &[BugCase] = &[
     bug_case("deleted_too_early", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 20)
-        .may_also_fail(DATA_LOSS_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("deleted_comes_back", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 40),
 ];
 

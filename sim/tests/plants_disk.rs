@@ -15,20 +15,21 @@ const TORN_WRITES_SCENARIO: &str = "sim/tests/torn_everywhere.toml";
 
 /// Bugs that treat data as durable or intact when it is not.
 pub const DISK_BUGS: &[BugCase] = &[
-    bug_case("sync_error_ignored", "fsync_before_ack", FAILING_DISKS_SCENARIO, 40).may_stop_node(),
+    bug_case("sync_error_ignored", "fsync_before_ack", FAILING_DISKS_SCENARIO, 40)
+        .allow_node_failure(),
     // A node that continues with a truncated log may conflict with entries that it had committed,
     // and then stop.
     bug_case("bad_record_ends_log", "recoverable_or_refuse", FAILING_DISKS_SCENARIO, 60)
-        .may_also_fail(DIVERGENCE_CHECKS)
-        .may_stop_node(),
+        .allow_failed_checks(DIVERGENCE_CHECKS)
+        .allow_node_failure(),
     // A corrupt body that fails to decode is never applied. One that decodes yields a different
     // value.
     bug_case("torn_record_accepted", "converged", TORN_WRITES_SCENARIO, 60)
-        .may_also_fail(DIVERGENCE_CHECKS)
-        .may_stop_node(),
+        .allow_failed_checks(DIVERGENCE_CHECKS)
+        .allow_node_failure(),
     // A later power loss leaves a hole in the log, or garbage in what was durable; the node refuses to start.
     bug_case("recovery_trusts_fsync", "kernel", FAILING_DISKS_SCENARIO, 200)
-        .may_also_fail(DIVERGENCE_CHECKS),
+        .allow_failed_checks(DIVERGENCE_CHECKS),
     bug_case("recovery_rewrites_tail", "kernel", "swarm_busy", 200),
 ];
 

@@ -8,7 +8,7 @@ use crate::planted::{BugCase, assert_all_caught, bug_case};
 /// without bound.
 pub const AVAILABILITY_BUGS: &[BugCase] = &[
     bug_case("vote_withheld", "leader_within", "sim/tests/withheld_votes.toml", 10)
-        .may_also_fail(&["converged"]),
+        .allow_failed_checks(&["converged"]),
     bug_case("waiters_leaked", "waiters_bounded", "sim/tests/stranded_readers.toml", 10),
     bug_case("place_not_freed", "goodput_back", "swarm_service", 30),
     bug_case("window_ignored", "in_flight_bounded", "sim/tests/cut_follower.toml", 10),

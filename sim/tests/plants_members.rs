@@ -25,25 +25,25 @@ const INVALID_QUORUM_CHECKS: &[&str] = &[
 /// Bugs that apply a membership change incorrectly.
 pub const MEMBERSHIP_BUGS: &[BugCase] = &[
     bug_case("config_applied_when_appended", "config_agreed", SCENARIO_PATH, 10)
-        .may_also_fail(INVALID_QUORUM_CHECKS),
+        .allow_failed_checks(INVALID_QUORUM_CHECKS),
     bug_case("second_change_while_pending", "one_change_at_a_time", SCENARIO_PATH, 20)
-        .may_also_fail(INVALID_QUORUM_CHECKS),
+        .allow_failed_checks(INVALID_QUORUM_CHECKS),
     bug_case("joint_skipped", "config_agreed", SCENARIO_PATH, 10)
-        .may_also_fail(INVALID_QUORUM_CHECKS),
+        .allow_failed_checks(INVALID_QUORUM_CHECKS),
     bug_case("removed_still_votes", "config_agreed", SCENARIO_PATH, 10)
-        .may_also_fail(INVALID_QUORUM_CHECKS),
+        .allow_failed_checks(INVALID_QUORUM_CHECKS),
     bug_case("learner_counts", "leader_completeness", SCENARIO_PATH, 200)
-        .may_also_fail(INVALID_QUORUM_CHECKS),
+        .allow_failed_checks(INVALID_QUORUM_CHECKS),
 ];
 
 /// Membership bugs tested for their effects, with the root cause checks muted.
 const MEMBERSHIP_EFFECT_BUGS: &[BugCase] = &[
     bug_case("config_applied_when_appended", "leader_completeness", SCENARIO_PATH, 200)
         .detected_earlier_by(ROOT_CAUSE_CHECKS)
-        .may_also_fail(INVALID_QUORUM_CHECKS),
+        .allow_failed_checks(INVALID_QUORUM_CHECKS),
     bug_case("removed_still_votes", "leader_completeness", SCENARIO_PATH, 60)
         .detected_earlier_by(ROOT_CAUSE_CHECKS)
-        .may_also_fail(INVALID_QUORUM_CHECKS),
+        .allow_failed_checks(INVALID_QUORUM_CHECKS),
 ];
 
 #[test]

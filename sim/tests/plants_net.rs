@@ -7,8 +7,8 @@ use crate::planted::{BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case};
 /// Bugs that accept a corrupt message.
 pub const CORRUPTION_BUGS: &[BugCase] =
     &[bug_case("frame_unchecked", "log_matching", "sim/tests/damaged_frames.toml", 60)
-        .may_also_fail(DIVERGENCE_CHECKS)
-        .may_stop_node()];
+        .allow_failed_checks(DIVERGENCE_CHECKS)
+        .allow_node_failure()];
 
 #[test]
 fn accepting_corrupt_messages_is_caught() {

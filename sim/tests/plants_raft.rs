@@ -33,22 +33,22 @@ const LEADERLESS_CHECKS: &[&str] = &["converged", "acked_durable"];
 const VOTE_BUGS: &[BugCase] = &[
     bug_case("candidate_votes_again", "one_vote_per_term", SWARM_SCENARIO, 20),
     bug_case("vote_for_stale_log", "leader_completeness", SWARM_SCENARIO, 20)
-        .may_also_fail(&["commit_monotonic"]),
+        .allow_failed_checks(&["commit_monotonic"]),
     bug_case("vote_outlives_term", "leader_within", SWARM_SCENARIO, 10)
-        .may_also_fail(LEADERLESS_CHECKS),
+        .allow_failed_checks(LEADERLESS_CHECKS),
     bug_case("request_renews_promise", "leader_within", SWARM_SCENARIO, 150)
-        .may_also_fail(LEADERLESS_CHECKS),
+        .allow_failed_checks(LEADERLESS_CHECKS),
 ];
 
 const LOG_BUGS: &[BugCase] = &[
     bug_case("append_without_match", "log_matching", SWARM_SCENARIO, 60)
-        .may_also_fail(DIVERGENCE_CHECKS),
+        .allow_failed_checks(DIVERGENCE_CHECKS),
     bug_case("replaced_end_returns", "replaced_stays_gone", LAGGING_SCENARIO, 100),
     bug_case("rejection_ignored", "converged", SWARM_SCENARIO, 10)
-        .may_also_fail(&["acked_durable"]),
+        .allow_failed_checks(&["acked_durable"]),
     bug_case("heartbeat_commit_unchecked", "commit_monotonic", SWARM_SCENARIO, 20)
-        .may_also_fail(DIVERGENCE_CHECKS),
-    bug_case("commit_goes_back", "commit_monotonic", SWARM_SCENARIO, 10).may_stop_node(),
+        .allow_failed_checks(DIVERGENCE_CHECKS),
+    bug_case("commit_goes_back", "commit_monotonic", SWARM_SCENARIO, 10).allow_node_failure(),
     bug_case("old_entries_restamped", "leader_append_only", "swarm", 20),
     bug_case("quorum_too_small", "leader_completeness", SWARM_SCENARIO, 40),
 ];
@@ -56,25 +56,25 @@ const LOG_BUGS: &[BugCase] = &[
 const STATE_MACHINE_CHECK: &str = "state_machine_safety";
 const APPLY_BUGS: &[BugCase] = &[
     bug_case("log_end_taken_for_committed", STATE_MACHINE_CHECK, SWARM_SCENARIO, 60)
-        .may_also_fail(DIVERGENCE_CHECKS),
+        .allow_failed_checks(DIVERGENCE_CHECKS),
     bug_case("uncommitted_applied", STATE_MACHINE_CHECK, SWARM_SCENARIO, 10)
-        .may_also_fail(DIVERGENCE_CHECKS)
-        .may_stop_node(),
+        .allow_failed_checks(DIVERGENCE_CHECKS)
+        .allow_node_failure(),
     bug_case("applied_forgotten", STATE_MACHINE_CHECK, SWARM_SCENARIO, 10),
     bug_case("snapshot_mark_too_late", STATE_MACHINE_CHECK, SWARM_SCENARIO, 20)
-        .may_also_fail(&["exactly_once"]),
+        .allow_failed_checks(&["exactly_once"]),
     bug_case("session_expires_by_own_clock", STATE_MACHINE_CHECK, SWARM_SCENARIO, 10),
     bug_case("answer_by_index_alone", "read_fresh", SWARM_SCENARIO, 60)
-        .may_also_fail(&["acked_durable"]),
+        .allow_failed_checks(&["acked_durable"]),
 ];
 
 const ELECTION_BUGS: &[BugCase] = &[
     bug_case("refusal_counts_as_vote", "election_safety", CONTESTED_VOTE_SCENARIO, 20)
-        .may_also_fail(DIVERGENCE_CHECKS),
+        .allow_failed_checks(DIVERGENCE_CHECKS),
     bug_case("stale_grant_counts", "election_safety", CONTESTED_VOTE_SCENARIO, 100)
-        .may_also_fail(&["leader_completeness"]),
+        .allow_failed_checks(&["leader_completeness"]),
     bug_case("candidate_waits_for_ever", "leader_within", CONTESTED_VOTE_SCENARIO, 20)
-        .may_also_fail(&["converged"]),
+        .allow_failed_checks(&["converged"]),
 ];
 
 const SNAPSHOT_BUGS: &[BugCase] = &[
@@ -85,7 +85,7 @@ const SNAPSHOT_BUGS: &[BugCase] = &[
 
 const DELTA_SNAPSHOT_BUGS: &[BugCase] = &[
     bug_case("delta_skips_removed", STATE_MACHINE_CHECK, "sim/tests/deltas.toml", 20)
-        .may_also_fail(DIVERGENCE_CHECKS),
+        .allow_failed_checks(DIVERGENCE_CHECKS),
     bug_case("delta_base_forgotten", "kernel", "sim/tests/deltas.toml", 20),
 ];
 

@@ -19,7 +19,7 @@ use crate::program::{
     build_example, parse_json_lines, project_root, run_wavetank, scratch_dir, wavetank_command,
 };
 
-const MORTAL_SCENARIO: &str = "sim/examples/mortal.toml";
+const MORTAL_EXAMPLE_SCENARIO: &str = "sim/examples/mortal.toml";
 
 /// Returns a command for the `mortal` example, which is built on first use.
 fn mortal_example_command() -> Command {
@@ -48,11 +48,20 @@ fn parse_sweep(output: &Output) -> SweepOutput {
     SweepOutput { exit_code: output.status.code(), results_by_seed, summary, stderr }
 }
 
-fn run_mortal_sweep(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
+fn sweep_mortal_example(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
     let out = scratch_dir(dir_name).display().to_string();
     let mark = scratch_dir(&format!("{dir_name}-mark")).join("mark");
     let mut command = mortal_example_command();
-    command.args(["sweep", MORTAL_SCENARIO, "--seeds", seeds, "--format", "json", "--out", &out]);
+    command.args([
+        "sweep",
+        MORTAL_EXAMPLE_SCENARIO,
+        "--seeds",
+        seeds,
+        "--format",
+        "json",
+        "--out",
+        &out,
+    ]);
     parse_sweep(
         &command.args(more).env("MORTAL_MARK", mark).output().expect("the example was built"),
     )
@@ -63,7 +72,7 @@ fn run_mortal_sweep(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
 fn bug_free_results() -> &'static BTreeMap<u64, Value> {
     static BUG_FREE_RESULTS: OnceLock<BTreeMap<u64, Value>> = OnceLock::new();
     BUG_FREE_RESULTS.get_or_init(|| {
-        let output = run_mortal_sweep("runner-sound", "0..30", &[]);
+        let output = sweep_mortal_example("runner-sound", "0..30", &[]);
         assert_eq!(
             (output.exit_code, output.results_by_seed.len()),
             (Some(0), 30),
@@ -103,7 +112,7 @@ fn seed_that_kills_its_worker_fails_alone() {
         let arguments = [&["--plant", bug], more].concat();
         // Each hanging seed takes two seconds.
         let seeds = if bug == "hangs" { "0..9" } else { "0..30" };
-        let run = run_mortal_sweep(&format!("runner-{bug}"), seeds, &arguments);
+        let run = sweep_mortal_example(&format!("runner-{bug}"), seeds, &arguments);
         assert_eq!(run.exit_code, Some(8), "{bug}: {}", run.stderr);
         let lost: Vec<u64> =
             run.results_by_seed.values().filter(|l| l["class"] == class).map(seed_of).collect();
@@ -139,7 +148,8 @@ fn seed_of(line: &Value) -> u64 {
 
 #[test]
 fn single_worker_death_does_not_affect_results() {
-    let run = run_mortal_sweep("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
+    let run =
+        sweep_mortal_example("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
     assert_eq!(run.exit_code, Some(0), "{}", run.stderr);
     assert_eq!(run.stderr.matches("(signal 6: SIGABRT); retrying once").count(), 1);
     assert_eq!(&run.results_by_seed, bug_free_results());
@@ -147,7 +157,7 @@ fn single_worker_death_does_not_affect_results() {
 
 #[test]
 fn node_stdout_does_not_corrupt_results() {
-    let run = run_mortal_sweep("runner-prints", "0..30", &["--plant", "prints"]);
+    let run = sweep_mortal_example("runner-prints", "0..30", &["--plant", "prints"]);
     assert_eq!(run.exit_code, Some(0), "{}", run.stderr);
     assert_eq!(&run.results_by_seed, bug_free_results());
     assert!(run.stderr.contains("half a line"), "{}", run.stderr);
@@ -155,7 +165,7 @@ fn node_stdout_does_not_corrupt_results() {
 
 #[test]
 fn differing_runs_are_flaky_and_both_digests_are_reported() {
-    let run = run_mortal_sweep("runner-flaky", "0..200", &["--plant", "counts"]);
+    let run = sweep_mortal_example("runner-flaky", "0..200", &["--plant", "counts"]);
     assert_eq!(run.exit_code, Some(4), "{}", run.stderr);
     let flaky: Vec<&Value> =
         run.results_by_seed.values().filter(|l| l["verdict"] == "flaky").collect();
@@ -175,7 +185,7 @@ fn differing_runs_are_flaky_and_both_digests_are_reported() {
     let output = mortal_example_command()
         .args([
             "sweep",
-            MORTAL_SCENARIO,
+            MORTAL_EXAMPLE_SCENARIO,
             "--seeds",
             "0..200",
             "--plant",

@@ -84,7 +84,7 @@ pub fn seed_with_property(
 
 /// Asserts that each `{}` is `seed` wherever `template` occurs in the manual, the measured results
 /// or the browser tests. Update mode substitutes `seed` there.
-pub fn assert_seed_mentions(template: &str, seed: u64) {
+pub fn assert_docs_cite_seed(template: &str, seed: u64) {
     let mut files = vec![workspace_root().join("README.md")];
     for directory in ["sim/docs", "results/measured", ".ci/browser"] {
         let entries = fs::read_dir(workspace_root().join(directory)).expect("the directory exists");
@@ -95,10 +95,10 @@ pub fn assert_seed_mentions(template: &str, seed: u64) {
     let mut quoted = false;
     for path in files.iter().filter(is_text) {
         if update::is_update_mode() {
-            update::edit_file(path, |text| replace_seed_mentions(text, template, &quote));
+            update::edit_file(path, |text| replace_cited_seeds(text, template, &quote));
         }
         let text = fs::read_to_string(path).expect("a page is readable");
-        let current = replace_seed_mentions(&text, template, &quote) == text;
+        let current = replace_cited_seeds(&text, template, &quote) == text;
         assert!(current, "{} should contain `{quote}`; run sim/regenerate", path.display());
         quoted |= text.contains(&quote);
     }
@@ -106,7 +106,7 @@ pub fn assert_seed_mentions(template: &str, seed: u64) {
 }
 
 /// Replaces each occurrence of `template`, in which `{}` matches any number, with `quote`.
-fn replace_seed_mentions(text: &str, template: &str, quote: &str) -> String {
+fn replace_cited_seeds(text: &str, template: &str, quote: &str) -> String {
     let (prefix, rest) = template.split_once("{}").expect("a template has a placeholder");
     let mut pieces = text.split(prefix);
     let mut replaced = pieces.next().unwrap_or_default().to_string();
@@ -123,6 +123,6 @@ fn replace_seed_mentions(text: &str, template: &str, quote: &str) -> String {
 #[test]
 fn only_whole_templates_are_replaced() {
     let text = "diff a@61 a@61 --x; diff a@61 a@62; diff a@N a@N --x";
-    let replaced = replace_seed_mentions(text, "diff a@{} a@{} --x", "diff a@5 a@5 --x");
+    let replaced = replace_cited_seeds(text, "diff a@{} a@{} --x", "diff a@5 a@5 --x");
     assert_eq!(replaced, "diff a@5 a@5 --x; diff a@61 a@62; diff a@N a@N --x");
 }

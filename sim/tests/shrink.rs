@@ -16,7 +16,7 @@ use crate::seeds;
 /// An injected bug that needs faults and one or two operations, and is found within a few seeds.
 const FAULT_DEPENDENT_BUG: &str = "hardstate_without_sync";
 /// An injected bug that fails its check in nearly every seed, before the workload starts.
-const NO_WORKLOAD_BUG: &str = "ack_before_fsync";
+const PRE_WORKLOAD_BUG: &str = "ack_before_fsync";
 
 /// Runs a sweep and returns its first failing seed.
 fn first_failing_seed(test: &str, line: &str) -> u64 {
@@ -162,7 +162,7 @@ fn saved_plan_with_an_injected_bug_must_fail() {
 
     // A different bug does not fail the expected check. That is an error if the envelope is
     // current, and tolerated if it is stale.
-    let other = plan.replace(FAULT_DEPENDENT_BUG, NO_WORKLOAD_BUG);
+    let other = plan.replace(FAULT_DEPENDENT_BUG, PRE_WORKLOAD_BUG);
     fs::write(&path, &other).unwrap();
     let (code, last, _) = sweep("swarm");
     let saved = &last["summary"]["kept"][0];
@@ -212,10 +212,10 @@ fn saved_plan_that_still_fails_fails_the_sweep() {
 
 #[test]
 fn injected_bug_is_searched_for_in_twenty_seed_ranges() {
-    let line = format!("plants {NO_WORKLOAD_BUG} --seeds 0..200 --shrink-budget 0s");
+    let line = format!("plants {PRE_WORKLOAD_BUG} --seeds 0..200 --shrink-budget 0s");
     let object = run_json(&line).remove(0);
     let bug = &object["plants"][0];
-    assert_eq!(bug["plant"], NO_WORKLOAD_BUG);
+    assert_eq!(bug["plant"], PRE_WORKLOAD_BUG);
     assert_eq!(bug["check"], "fsync_before_ack");
     let caught = bug["caught"].as_f64().unwrap();
     assert!(caught > 0.5 && caught <= 1.0, "{bug}");

@@ -120,7 +120,7 @@ fn interrupted_study_resumes_with_the_same_results() {
 
 /// Runs seed 3 with the given election timeout. Returns the sampled plan, and the key of each put
 /// by (client, operation).
-fn plan_and_puts(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
+fn sampled_faults_and_put_keys(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), String>) {
     let set = format!("election_timeout={timeout}");
     let scenario = "slow_links_tempt_voters";
     let output =
@@ -146,8 +146,8 @@ fn plan_and_puts(timeout: &str) -> (Vec<String>, BTreeMap<(String, String), Stri
 
 #[test]
 fn seed_gives_every_cell_the_same_workload_and_faults() {
-    let (plan, short_timeout_puts) = plan_and_puts("100ms..200ms");
-    let (other_plan, long_timeout_puts) = plan_and_puts("600ms..1200ms");
+    let (plan, short_timeout_puts) = sampled_faults_and_put_keys("100ms..200ms");
+    let (other_plan, long_timeout_puts) = sampled_faults_and_put_keys("600ms..1200ms");
     assert!(plan.len() > 2, "{plan:?}");
     assert_eq!(plan, other_plan);
     let both = short_timeout_puts.iter().filter(|(op, _)| long_timeout_puts.contains_key(*op));

@@ -46,8 +46,8 @@ fn vote_is_forgotten_in_some_seed() {
             && recorded::has_stable_start_and_lost_messages(seed)
             && [seed - 1, seed + 1].iter().all(|other| run(*other)["verdict"] == "pass")
     });
-    seeds::assert_seed_mentions("swarm --seed {} --plant vote_before_fsync", seed);
-    seeds::assert_seed_mentions("diff swarm@{} swarm@{} --plant vote_before_fsync", seed);
+    seeds::assert_docs_cite_seed("swarm --seed {} --plant vote_before_fsync", seed);
+    seeds::assert_docs_cite_seed("diff swarm@{} swarm@{} --plant vote_before_fsync", seed);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn transcripts_in_the_manual_are_golden() {
 
 /// Writes the manual's first scenario to `mine.toml`, its name in the manual, in the scratch
 /// directory `dir`. Returns the path.
-fn write_first_scenario(dir: &str) -> String {
+fn write_starter_scenario(dir: &str) -> String {
     let page = fs::read_to_string(project_root().join("sim/docs/scenarios.md")).unwrap();
     let path = scratch_dir(dir).join("mine.toml").display().to_string();
     fs::write(&path, pages::code_blocks(&page, "toml")[0]).unwrap();
@@ -100,7 +100,7 @@ fn write_first_scenario(dir: &str) -> String {
 /// manual states.
 #[test]
 fn first_scenario_of_the_manual_injects_two_faults() {
-    let path = write_first_scenario("manual");
+    let path = write_starter_scenario("manual");
     let report = |sets: &[&str]| {
         let output = run_wavetank(&[&["run", &path, "--no-cure"], sets].concat());
         assert!(output.status.success(), "{output:?}");
@@ -118,7 +118,7 @@ fn files_in_the_manual_are_accepted() {
     let path = scratch_dir("manual_files").join("mine.toml").display().to_string();
     let out = scratch_dir("manual_study").display().to_string();
     let mut file_count = 0;
-    for (name, page) in pages::read_all_pages(project_root()) {
+    for (name, page) in pages::read_doc_pages(project_root()) {
         for block in pages::code_blocks(&page, "toml") {
             let command: &[&str] = match block {
                 plan if plan.starts_with("[plan]") => &["run", "leader_crash", "--plan", &path],
@@ -179,7 +179,7 @@ fn links_paths_and_functions_in_the_manual_exist() {
     let read = |path: &PathBuf| fs::read_to_string(path).unwrap();
     let sources: String = tidy::files_with_extension("rs").iter().map(read).collect();
     let tops = ["sim/", "nodes/", "workloads/", "faults/", "results/", ".ci/"];
-    for (name, page) in pages::read_all_pages(project_root()) {
+    for (name, page) in pages::read_doc_pages(project_root()) {
         let mut missing = Vec::new();
         let links = page.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
         let links = links.filter(|link| !link.is_empty() && !link.starts_with("http"));
@@ -250,14 +250,14 @@ fn every_printed_command_runs() {
     let run_report = stdout_text(&run_wavetank(&["run", "leader_crash", "--seed", "1"]));
     let failing = fs::read_to_string(project_root().join("sim/tests/golden/vote_before_fsync.txt"));
     let mut texts: Vec<String> =
-        pages::read_all_pages(project_root()).into_iter().map(|(_, page)| page).collect();
+        pages::read_doc_pages(project_root()).into_iter().map(|(_, page)| page).collect();
     let printed =
         [stdout_text(&run_wavetank(&["--help"])), stdout_text(&run_wavetank(&[])), run_report];
     texts.extend(printed.into_iter().chain(failing));
     let all_commands: BTreeSet<Vec<String>> =
         texts.iter().flat_map(|text| extract_commands(text)).collect();
     assert!(all_commands.len() >= 20, "{all_commands:?}");
-    let scenario_path = write_first_scenario("printed");
+    let scenario_path = write_starter_scenario("printed");
     for mut words in all_commands {
         if words.iter().any(|w| ARGS_TESTED_ELSEWHERE.contains(&w.as_str())) {
             continue;

@@ -218,7 +218,7 @@ impl CommonProducerParams {
 #[derive(Clone)]
 pub(crate) struct TopicProducer {
     pub(crate) producer: Arc<Producer>,
-    pub(crate) partition_indices: Arc<Vec<usize>>,
+    pub(crate) lane_by_partition: Arc<Vec<usize>>,
 }
 
 impl CommonProducerParams {
@@ -269,21 +269,21 @@ impl CommonProducerParams {
         let partitions = cluster.partitions(&self.topic.0).unwrap_or(u32::MAX);
         let places = (0..partitions.min(self.partitions as u32)).map(|at| self.topic_partition(at));
         let lanes = places.map(|place| producer.partition_index(&place)).collect();
-        TopicProducer { producer: Arc::new(producer), partition_indices: Arc::new(lanes) }
+        TopicProducer { producer: Arc::new(producer), lane_by_partition: Arc::new(lanes) }
     }
 }
 
 /// Spawns each future as a task on `thread` and waits for all of them.
-pub(crate) async fn join_on_thread<F: Future<Output = ()> + Send + 'static>(
+pub(crate) async fn spawn_and_join_on<F: Future<Output = ()> + Send + 'static>(
     thread: &Thread,
     task_name: &'static str,
     futures: impl Iterator<Item = F>,
 ) {
-    join_on_threads(task_name, futures.map(|future| (thread.clone(), future))).await;
+    spawn_and_join_each(task_name, futures.map(|future| (thread.clone(), future))).await;
 }
 
 /// Spawns each future as a task on the thread it is paired with, and waits for all of them.
-pub(crate) async fn join_on_threads<F: Future<Output = ()> + Send + 'static>(
+pub(crate) async fn spawn_and_join_each<F: Future<Output = ()> + Send + 'static>(
     task_name: &'static str,
     futures: impl Iterator<Item = (Thread, F)>,
 ) {
@@ -389,7 +389,7 @@ impl CommonProducerParams {
             }
         };
         let partitions = (0..64).filter(|at| written & 1 << at != 0);
-        join_on_thread(&thread, "read_back", partitions.map(read_partition)).await;
+        spawn_and_join_on(&thread, "read_back", partitions.map(read_partition)).await;
     }
 }
 

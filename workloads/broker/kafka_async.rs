@@ -158,21 +158,21 @@ impl ProducerLoad<KafkaAsyncParams> {
                 false => record % common.partitions,
             };
             if common.has_interpreter_lock() {
-                thread.run(Work { kind: "interpreter_alone", bytes: len }, || ()).await;
+                thread.run_job(Work { kind: "interpreter_alone", bytes: len }, || ()).await;
             }
-            let at = partition as usize % topic_producer.partition_indices.len();
+            let at = partition as usize % topic_producer.lane_by_partition.len();
             let room = topic_producer.producer.reserve_buffer(len).await;
             let time = kafka::record_timestamp_ms(client.host.now());
             let value = |sequence| {
                 let number = make_record_number(self.content_kind, at as u32, sequence);
-                kafka_records::record_value_parts(
+                kafka_records::value_header_and_content(
                     &self.content_pool,
                     writer,
                     number,
                     len - VALUE_HEADER_LEN,
                 )
             };
-            topic_producer.producer.put(topic_producer.partition_indices[at], room, time, value);
+            topic_producer.producer.put(topic_producer.lane_by_partition[at], room, time, value);
         }
     }
 }

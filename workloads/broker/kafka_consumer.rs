@@ -18,7 +18,7 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::broker::{kafka, kafka_records};
 use crate::common::per_run::PerRunWorkload;
-use crate::common::progress::SuccessTracker;
+use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
 
 host::settings! {
@@ -56,14 +56,16 @@ pub const ABOUT: &str = "Clients read a topic's partitions in order while produc
 pub fn make_workload(params: KafkaConsumerParams) -> Result<impl Workload, String> {
     kafka::validate_topic_name(&params.topic.0)?;
     let client_count = params.clients;
-    let new_load =
-        move || KafkaConsumerLoad { params: params.clone(), successes: SuccessTracker::default() };
+    let new_load = move || KafkaConsumerLoad {
+        params: params.clone(),
+        successes: AnySuccessTracker::default(),
+    };
     Ok(PerRunWorkload { client_count, new_load })
 }
 
 struct KafkaConsumerLoad {
     params: KafkaConsumerParams,
-    successes: SuccessTracker,
+    successes: AnySuccessTracker,
 }
 
 impl KafkaConsumerLoad {

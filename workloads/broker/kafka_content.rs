@@ -42,16 +42,17 @@ fn splitmix64(n: u64) -> u64 {
 
 /// Generates `len` bytes of a JSON event log, with recurring names and varying numbers.
 fn generate_json_lines(len: usize) -> Vec<u8> {
-    const EVENT_ACTION_NAMES: [&str; 5] = ["view", "click", "search", "purchase", "logout"];
-    const EVENT_PAGE_NAMES: [&str; 6] = ["/", "/cart", "/search", "/item", "/account", "/help"];
+    const CLICKSTREAM_ACTIONS: [&str; 5] = ["view", "click", "search", "purchase", "logout"];
+    const CLICKSTREAM_URL_PATHS: [&str; 6] =
+        ["/", "/cart", "/search", "/item", "/account", "/help"];
     let mut out = Vec::with_capacity(len + 256);
     for n in 0.. {
         if out.len() >= len {
             break;
         }
         let bits = splitmix64(n);
-        let action = EVENT_ACTION_NAMES[(bits % 5) as usize];
-        let page = EVENT_PAGE_NAMES[(bits >> 8) as usize % 6];
+        let action = CLICKSTREAM_ACTIONS[(bits % 5) as usize];
+        let page = CLICKSTREAM_URL_PATHS[(bits >> 8) as usize % 6];
         let user = (bits >> 16) % 50_000;
         let session = splitmix64(bits) >> 16;
         let cents = (bits >> 40) % 100_000;

@@ -22,7 +22,7 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::broker::{kafka, kafka_records};
 use crate::common::per_run::PerRunWorkload;
-use crate::common::progress::SuccessTracker;
+use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
 
 /// The timeout for fetching the committed offsets after the final power loss.
@@ -108,7 +108,7 @@ struct KafkaGroupLoad {
     params: KafkaGroupParams,
     /// The topic's partition count, or 0 until a member has looked it up.
     partition_count: AtomicU32,
-    successes: SuccessTracker,
+    successes: AnySuccessTracker,
 }
 
 impl KafkaGroupLoad {

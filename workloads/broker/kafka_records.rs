@@ -9,14 +9,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use broker::client::{BatchInfo, BatchObserver, BatchOutcome, Fetched, RetryOverrides};
+use broker::client::{BatchInfo, BatchOutcome, Fetched, ProducerObserver, RetryOverrides};
 use broker::event::{ProducerEvent, RecordEvent};
 use bytes::Bytes;
 use seed::event::OpOutcome;
 use seed::workload::Client;
 
 use crate::broker::kafka_content::{content_offset, content_pool};
-use crate::common::progress::SuccessTracker;
+use crate::common::progress::AnySuccessTracker;
 use crate::common::values::ValueContent;
 
 /// The length of a value's header, which holds the writer id and the record number.
@@ -39,7 +39,7 @@ pub(crate) struct TopicWrites {
     /// A bitmask of the partitions to which a batch was sent.
     pub(crate) sent_partition_mask: AtomicU64,
     /// Whether any batch was acknowledged.
-    pub(crate) successes: SuccessTracker,
+    pub(crate) successes: AnySuccessTracker,
     /// Whether `replicas` exceeds the number of brokers, so that the topic cannot be created.
     pub(crate) too_few_brokers: AtomicBool,
 }
@@ -98,7 +98,7 @@ impl BatchRecorder {
     }
 }
 
-impl BatchObserver for BatchRecorder {
+impl ProducerObserver for BatchRecorder {
     fn skips(&self, batch: u64) -> bool {
         self.client.skips(self.op_id(batch))
     }
@@ -153,11 +153,11 @@ impl BatchObserver for BatchRecorder {
     }
 
     fn skipped(&self, batch: &BatchInfo<'_>) {
-        self.client.host.emit(ProducerEvent::DroppedByShrinking { count: batch.count });
+        self.client.host.emit(ProducerEvent::OmittedByShrunkPlan { count: batch.count });
     }
 
     fn urged(&self) -> RetryOverrides {
-        let urges = self.client.use_retry_hints();
+        let urges = self.client.read_retry_hints();
         RetryOverrides { hurry: urges.hurry, repeat: urges.repeat.map(|(after, _)| after) }
     }
 }
@@ -233,7 +233,7 @@ pub(crate) fn emit_reads(client: &Client, fetched: &Fetched<'_>, is_read_back: b
 }
 
 /// Returns a record's value as its header and `content` bytes from `pool`.
-pub(crate) fn record_value_parts(
+pub(crate) fn value_header_and_content(
     pool: &[u8],
     writer: u64,
     number: u64,
@@ -249,7 +249,7 @@ mod tests {
 
     fn record_value_bytes(kind: ValueContent, writer: u64, number: u64, content: u64) -> Bytes {
         let pool = content_pool(kind);
-        let (head, content) = record_value_parts(&pool, writer, number, content);
+        let (head, content) = value_header_and_content(&pool, writer, number, content);
         [&head[..], content].concat().into()
     }
 

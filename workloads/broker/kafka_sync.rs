@@ -61,7 +61,7 @@ struct SyncSendWorker {
     thread: Thread,
     producer: Arc<Producer>,
     /// The producer's lane index for each partition.
-    partition_indices: Arc<Vec<usize>>,
+    lane_by_partition: Arc<Vec<usize>>,
     writer_id: u64,
     /// The index of this thread among the threads of all clients.
     global_thread_index: u64,
@@ -122,17 +122,17 @@ impl SyncSendWorker {
         let began = clock.now();
         let bytes = record.content_len + VALUE_HEADER_LEN;
         if self.load.params.common.has_interpreter_lock() {
-            self.thread.run(Work { kind: "interpreter", bytes }, || ()).await;
+            self.thread.run_job(Work { kind: "interpreter", bytes }, || ()).await;
         }
         kafka_records::emit_submitted(&self.client, 1);
         let room = self.producer.reserve_buffer(bytes).await;
-        let at = record.partition as usize % self.partition_indices.len();
+        let at = record.partition as usize % self.lane_by_partition.len();
         let load = &self.load;
         let writer = self.writer_id;
         let partition = at as u32;
         let value = |sequence| {
             let number = make_record_number(load.content_kind, partition, sequence);
-            kafka_records::record_value_parts(
+            kafka_records::value_header_and_content(
                 &load.content_pool,
                 writer,
                 number,
@@ -141,7 +141,7 @@ impl SyncSendWorker {
         };
         let time = kafka::record_timestamp_ms(clock.now());
         let outcome =
-            self.producer.put_with_receiver(self.partition_indices[at], room, time, value).await;
+            self.producer.put_with_receiver(self.lane_by_partition[at], room, time, value).await;
         if outcome == Ok(BatchOutcome::LeftOut) {
             clock.sleep(SKIPPED_RECORD_DELAY).await;
         } else if clock.now() == began {
@@ -171,14 +171,14 @@ impl WorkloadRun for ProducerLoad<KafkaSyncParams> {
                     client: client.clone(),
                     thread: thread.clone(),
                     producer: topic_producer.producer,
-                    partition_indices: topic_producer.partition_indices,
+                    lane_by_partition: topic_producer.lane_by_partition,
                     writer_id: make_writer_id(client.number, at_producer),
                     global_thread_index: client.index * threads + at,
                     total_threads: common.clients * threads,
                 };
                 worker.send_all_records()
             };
-            kafka::join_on_thread(&thread, "sender", (0..threads).map(worker)).await;
+            kafka::spawn_and_join_on(&thread, "sender", (0..threads).map(worker)).await;
         })
     }
 

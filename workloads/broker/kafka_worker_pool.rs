@@ -188,7 +188,7 @@ struct NodeJsWorker {
     writer_id: u64,
     heap: V8Heap,
     /// Counts submitted records, to choose partitions round-robin.
-    submitted_records: u64,
+    submitted_count: u64,
 }
 
 /// The pending outcomes of one `send`, one per batch.
@@ -233,11 +233,11 @@ impl NodeJsWorker {
         let mut pending = Vec::new();
         for nth in 0..records {
             // Waiting for the first record of a partition waits for its whole batch.
-            let first = nth < self.topic_producer.partition_indices.len() as u64;
+            let first = nth < self.topic_producer.lane_by_partition.len() as u64;
             pending.extend(self.submit_record(first).await);
         }
-        self.thread.run(Work { kind: "kafkajs_send", bytes: 0 }, || ()).await;
-        self.encode(records).await;
+        self.thread.run_job(Work { kind: "kafkajs_send", bytes: 0 }, || ()).await;
+        self.charge_encode_cpu(records).await;
         pending
     }
 
@@ -251,14 +251,14 @@ impl NodeJsWorker {
             for _ in 0..chunk {
                 self.submit_record(false).await;
             }
-            self.encode(chunk).await;
+            self.charge_encode_cpu(chunk).await;
             self.thread.yield_now().await;
         }
     }
 
     /// Charges this worker the CPU time for encoding `records` records, including garbage
     /// collection.
-    async fn encode(&mut self, records: u64) {
+    async fn charge_encode_cpu(&mut self, records: u64) {
         let each = self.load.params.serialised == SerialisationMode::PerSend;
         let encodes = if records > MAX_RECORDS_IN_CPU_CACHE {
             "kafkajs_record_cold"
@@ -266,18 +266,20 @@ impl NodeJsWorker {
             "kafkajs_record"
         };
         for kind in each.then_some("avro_record").into_iter().chain([encodes]) {
-            self.thread.run(Work { kind, bytes: records }, || ()).await;
+            self.thread.run_job(Work { kind, bytes: records }, || ()).await;
         }
         let helper = self.v8_helper_thread.clone();
         drop(self.v8_helper_thread.spawn("v8_helper", async move {
-            helper.run(Work { kind: "v8_helpers", bytes: records }, || ()).await;
+            helper.run_job(Work { kind: "v8_helpers", bytes: records }, || ()).await;
         }));
-        let due = self.heap.encode(records);
-        self.thread.run(Work { kind: "v8_scavenge", bytes: due.young_count }, || ()).await;
+        let due = self.heap.allocate_for_records(records);
+        self.thread.run_job(Work { kind: "v8_scavenge", bytes: due.young_count }, || ()).await;
         let clock = self.client.host.clock();
         for _ in 0..due.full_count {
             let began = clock.now();
-            self.thread.run(Work { kind: "v8_mark_compact", bytes: due.live_bytes }, || ()).await;
+            self.thread
+                .run_job(Work { kind: "v8_mark_compact", bytes: due.live_bytes }, || ())
+                .await;
             let live = due.live_bytes;
             let ns = nanos(clock.now().since(began));
             self.client.host.emit(KernelEvent::Collected { full: true, live, garbage: 0, ns });
@@ -290,14 +292,14 @@ impl NodeJsWorker {
         let load = &self.load;
         let made = &self.topic_producer;
         let bytes = load.params.value.0;
-        let at = (self.submitted_records % made.partition_indices.len() as u64) as usize;
-        self.submitted_records += 1;
+        let at = (self.submitted_count % made.lane_by_partition.len() as u64) as usize;
+        self.submitted_count += 1;
         let room = made.producer.reserve_buffer(bytes).await;
         let time = kafka::record_timestamp_ms(self.client.host.now());
         let writer = self.writer_id;
         let value = |sequence| {
             let number = make_record_number(ValueContent::Json, at as u32, sequence);
-            kafka_records::record_value_parts(
+            kafka_records::value_header_and_content(
                 &load.content_pool,
                 writer,
                 number,
@@ -306,13 +308,13 @@ impl NodeJsWorker {
         };
         if wants_outcome {
             return Some(made.producer.put_with_receiver(
-                made.partition_indices[at],
+                made.lane_by_partition[at],
                 room,
                 time,
                 value,
             ));
         }
-        made.producer.put(made.partition_indices[at], room, time, value);
+        made.producer.put(made.lane_by_partition[at], room, time, value);
         None
     }
 }
@@ -367,11 +369,11 @@ impl WorkloadRun for WorkerPoolLoad {
                     topic_producer: made,
                     writer_id: make_writer_id(client.number, at),
                     heap: V8Heap::default(),
-                    submitted_records: at,
+                    submitted_count: at,
                 };
                 (thread, worker.run_send_loop())
             };
-            kafka::join_on_threads("worker", (0..workers).map(worker)).await;
+            kafka::spawn_and_join_each("worker", (0..workers).map(worker)).await;
         })
     }
 

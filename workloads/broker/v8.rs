@@ -50,7 +50,7 @@ pub(crate) struct V8Heap {
 impl V8Heap {
     /// Accounts for encoding the `records` records of one `send`, and returns the collections that
     /// are due.
-    pub(crate) fn encode(&mut self, records: u64) -> DueGarbageCollections {
+    pub(crate) fn allocate_for_records(&mut self, records: u64) -> DueGarbageCollections {
         self.young_gen_bytes += records * GARBAGE_BYTES_PER_RECORD;
         self.off_heap_bytes += records * OFF_HEAP_BYTES_PER_RECORD;
         let due = DueGarbageCollections {
@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn larger_sends_have_more_live_bytes() {
         let mut heap = V8Heap::default();
-        let few = heap.encode(10_000);
-        let many = heap.encode(100_000);
+        let few = heap.allocate_for_records(10_000);
+        let many = heap.allocate_for_records(100_000);
         assert_eq!((few.young_count, many.young_count), (6, 60));
         assert!(many.live_bytes > 3 * few.live_bytes);
         assert!(many.full_count > few.full_count);
@@ -85,10 +85,10 @@ mod tests {
         #[test]
         fn collection_counts_depend_only_on_the_record_count(sends in prop::collection::vec(1u64..50_000, 1..30)) {
             let mut heap = V8Heap::default();
-            let all = sends.iter().map(|n| heap.encode(*n)).fold((0, 0), |(young, full), due| {
+            let all = sends.iter().map(|n| heap.allocate_for_records(*n)).fold((0, 0), |(young, full), due| {
                 (young + due.young_count, full + due.full_count)
             });
-            let whole = V8Heap::default().encode(sends.iter().sum());
+            let whole = V8Heap::default().allocate_for_records(sends.iter().sum());
             prop_assert_eq!(all, (whole.young_count, whole.full_count));
         }
     }

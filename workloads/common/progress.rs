@@ -10,15 +10,15 @@ use seed::workload::{Client, RunInspector};
 
 /// Whether any operation of a workload has succeeded. All of its clients share one instance.
 #[derive(Default)]
-pub(crate) struct SuccessTracker {
-    run_probe: OnceLock<RunInspector>,
+pub(crate) struct AnySuccessTracker {
+    run_inspector: OnceLock<RunInspector>,
     any_succeeded: AtomicBool,
 }
 
-impl SuccessTracker {
+impl AnySuccessTracker {
     /// Records that a client has started.
     pub(crate) fn record_client_start(&self, client: &Client) {
-        self.run_probe.get_or_init(|| client.run_inspector());
+        self.run_inspector.get_or_init(|| client.inspector());
     }
 
     /// Records the outcome of an operation.
@@ -30,7 +30,7 @@ impl SuccessTracker {
 
     /// Whether nothing succeeded although no fault had an effect.
     pub(crate) fn is_stuck_without_faults(&self) -> bool {
-        let starved = self.run_probe.get().is_some_and(|probe| probe.faults_had_effect());
+        let starved = self.run_inspector.get().is_some_and(|probe| probe.faults_had_effect());
         !self.any_succeeded.load(Ordering::Relaxed) && !starved
     }
 
@@ -41,7 +41,7 @@ impl SuccessTracker {
         if self.any_succeeded.load(Ordering::Relaxed) {
             return None;
         }
-        let written = self.run_probe.get().map_or(Vec::new(), |probe| probe.declared_topics());
+        let written = self.run_inspector.get().map_or(Vec::new(), |probe| probe.declared_topics());
         let why = if written.is_empty() {
             "no workload writes to it".to_string()
         } else if written.iter().all(|name| name != topic) {

@@ -27,7 +27,7 @@ use transcript::ClientOutputRecorder;
 
 host::settings! {
     /// The kind of software on the cluster's hosts.
-    pub enum ClusterSoftware { Programs = "programs", Nodes = "nodes" }
+    pub enum ClusterSoftware { Programs = "programs", BuiltInNodes = "nodes" }
 
     /// The parameters of `program`.
     pub struct ProgramParams {
@@ -124,7 +124,7 @@ impl ProgramLoad {
         program.env.push(format!("WAVETANK_PHASE={phase_name}"));
         program.env.push(format!("WAVETANK_CLIENT={}", client.index));
         program.env.push(format!("WAVETANK_RUN={runs}"));
-        program.framed = self.params.cluster == ClusterSoftware::Nodes;
+        program.framed = self.params.cluster == ClusterSoftware::BuiltInNodes;
         *runs += u64::from(phase == WorkloadPhase::Load);
         Ok(program)
     }
@@ -136,7 +136,7 @@ fn first_op_id_of_run(client: &Client, run: u64) -> u64 {
     (client.number << 32) | (run * 1_000_000)
 }
 
-fn exit_code_to_op_end(exit: Option<i32>) -> OpOutcome {
+fn outcome_of_exit_code(exit: Option<i32>) -> OpOutcome {
     if exit == Some(0) { OpOutcome::Ok } else { OpOutcome::Fail }
 }
 
@@ -150,7 +150,7 @@ impl WorkloadRun for ProgramLoad {
                 let op = first_op_id_of_run(&client, run);
                 if !client.skips(op) {
                     let exit = self.run_command(&client, WorkloadPhase::Load, op).await;
-                    client.record_return(op, exit_code_to_op_end(exit), 0, 0);
+                    client.record_return(op, outcome_of_exit_code(exit), 0, 0);
                 }
                 let pause = sample_span(self.params.think, &mut client.host.rng("load", run));
                 client.host.clock().sleep(pause).await;
@@ -166,7 +166,7 @@ impl WorkloadRun for ProgramLoad {
             loop {
                 let exit = self.run_command(&client, WorkloadPhase::ReadBack, op).await;
                 if matches!(exit, None | Some(0)) || client.host.now() >= deadline {
-                    return client.record_return(op, exit_code_to_op_end(exit), 0, 0);
+                    return client.record_return(op, outcome_of_exit_code(exit), 0, 0);
                 }
                 client.host.clock().sleep(READ_BACK_RETRY_PAUSE).await;
             }

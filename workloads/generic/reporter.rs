@@ -39,7 +39,7 @@ impl HistoryRecorder {
     pub(crate) fn record_invocation(&self, id: u64, request: Request) -> PendingOperation {
         let request = Arc::new(request);
         self.client.host.emit(HistoryEvent::Invoked { id, request: request.clone() });
-        self.count_invocation(id, &request);
+        self.record_client_op_start(id, &request);
         PendingOperation { id, request }
     }
 
@@ -50,7 +50,7 @@ impl HistoryRecorder {
         output: Datum,
     ) {
         self.client.host.emit(HistoryEvent::Completed { id, request, kind, output });
-        self.count_completion(id, kind);
+        self.record_client_op_end(id, kind);
     }
 
     /// Records an operation whose invocation time is unknown.
@@ -61,9 +61,9 @@ impl HistoryRecorder {
         kind: JepsenEventType,
         output: Datum,
     ) {
-        self.count_invocation(id, &request);
+        self.record_client_op_start(id, &request);
         self.client.host.emit(HistoryEvent::Reported { request: Arc::new(request), kind, output });
-        self.count_completion(id, kind);
+        self.record_client_op_end(id, kind);
     }
 
     /// Records a line that looks like an operation but is invalid.
@@ -72,7 +72,7 @@ impl HistoryRecorder {
         self.client.host.emit(HistoryEvent::Rejected { line, why });
     }
 
-    fn count_invocation(&self, id: u64, request: &Request) {
+    fn record_client_op_start(&self, id: u64, request: &Request) {
         if self.is_read_back {
             return;
         }
@@ -84,7 +84,7 @@ impl HistoryRecorder {
         self.client.record_invocation(id, if request.is_read() { "get" } else { "put" }, &key, id);
     }
 
-    fn count_completion(&self, id: u64, kind: JepsenEventType) {
+    fn record_client_op_end(&self, id: u64, kind: JepsenEventType) {
         if self.is_read_back {
             return;
         }

@@ -68,7 +68,7 @@ impl WireProtocol {
     }
 
     /// Whether the service closes the connection after this response. Source: RFC 9112, 9.3.
-    fn closes_connection(self, bytes: &[u8]) -> bool {
+    fn closes_after_response(self, bytes: &[u8]) -> bool {
         let mut headers = [httparse::EMPTY_HEADER; 64];
         let mut response = httparse::Response::new(&mut headers);
         if self != WireProtocol::Http || response.parse(bytes).is_err() {
@@ -248,7 +248,7 @@ impl ServiceConnection {
                 self.protocol.decode(&self.read_buffer, is_get, closed)?
             {
                 self.is_closed =
-                    closed || self.protocol.closes_connection(&self.read_buffer.split_to(len));
+                    closed || self.protocol.closes_after_response(&self.read_buffer.split_to(len));
                 return Ok(response);
             }
             if closed {
@@ -315,7 +315,7 @@ mod tests {
         assert_eq!(read(&chunked[..chunked.len() - 3], false), Ok(None));
         let open = "HTTP/1.0 200 OK\r\n\r\nabc";
         assert_eq!((read(open, false), read(open, true)), (Ok(None), found("abc", open.len())));
-        let ends = |text: &str| WireProtocol::Http.closes_connection(text.as_bytes());
+        let ends = |text: &str| WireProtocol::Http.closes_after_response(text.as_bytes());
         assert!(ends(open) && ends("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"));
         assert!(!ends(chunked) && !ends("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\n\r\n"));
         let failed = "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n";

@@ -111,9 +111,9 @@ pub fn make_workload(params: DataStreamerParams) -> Result<impl Workload, String
 /// The batches of one partition, grouped by the outcome that the client saw.
 #[derive(Default)]
 struct BatchOutcomes {
-    acked: Vec<Rows>,
+    acked_batches: Vec<Rows>,
     /// Batches that may or may not have been applied.
-    unknown: Vec<Rows>,
+    indeterminate_batches: Vec<Rows>,
 }
 
 /// The per-run state of the workload.
@@ -151,7 +151,7 @@ struct RowStream {
     grid_client: Grid,
     thread: Thread,
     state: Mutex<RowStreamState>,
-    batch_finished: Notify,
+    batch_done_notify: Notify,
     /// Whether the injected bug `demand_ignored` is active.
     ignores_demand: bool,
 }
@@ -180,13 +180,13 @@ impl RowStream {
                 room
             });
             if chunk == 0 {
-                self.batch_finished.notified().await;
+                self.batch_done_notify.notified().await;
                 continue;
             }
             let work = Work { kind: "client_row", bytes: chunk * ROW_BYTES };
-            self.thread.run(work, || ()).await;
+            self.thread.run_job(work, || ()).await;
             if params.publisher == RowPublisher::Blocking {
-                self.thread.run(Work { kind: "publisher_wake", bytes: 0 }, || ()).await;
+                self.thread.run_job(Work { kind: "publisher_wake", bytes: 0 }, || ()).await;
             }
             for row in next..next + chunk {
                 self.buffer_row(row);
@@ -196,7 +196,7 @@ impl RowStream {
         let lanes = lock(&self.state).partitions.len();
         (0..lanes).for_each(|partition| self.enqueue_batch(partition));
         while lock(&self.state).rows_in_flight > 0 {
-            self.batch_finished.notified().await;
+            self.batch_done_notify.notified().await;
         }
     }
 
@@ -292,8 +292,8 @@ impl RowStream {
         {
             let outcomes = &mut lock(&self.load.outcomes_by_partition)[partition as usize];
             match end {
-                OpOutcome::Ok => outcomes.acked.push(batch.clone()),
-                _ => outcomes.unknown.push(batch.clone()),
+                OpOutcome::Ok => outcomes.acked_batches.push(batch.clone()),
+                _ => outcomes.indeterminate_batches.push(batch.clone()),
             }
         }
         self.client.record_return(op, end, 0, rows);
@@ -308,7 +308,7 @@ impl RowStream {
         state.partitions[partition].batches_in_flight -= 1;
         state.rows_in_flight -= rows;
         drop(state);
-        self.batch_finished.notify_one();
+        self.batch_done_notify.notify_one();
         self.send_queued_batches(partition);
     }
 
@@ -372,7 +372,11 @@ impl DataStreamerLoad {
             };
             let (stored, done, unknown) = {
                 let outcomes = &lock(&self.outcomes_by_partition)[partition as usize];
-                (sorted(&stored), sorted(&outcomes.acked), sorted(&outcomes.unknown))
+                (
+                    sorted(&stored),
+                    sorted(&outcomes.acked_batches),
+                    sorted(&outcomes.indeterminate_batches),
+                )
             };
             let missing = count_absent(&done, &[&stored]);
             let strange = count_absent(&stored, &[&done, &unknown]);
@@ -428,7 +432,7 @@ impl WorkloadRun for DataStreamerLoad {
                     partitions: lanes,
                     ..RowStreamState::default()
                 }),
-                batch_finished: Notify::new(),
+                batch_done_notify: Notify::new(),
                 ignores_demand: client.host.is_bug_enabled(InjectedBug("demand_ignored")),
             });
             let _flushing =
@@ -439,7 +443,7 @@ impl WorkloadRun for DataStreamerLoad {
                 stream.stream_rows(rows * part / parts, rows * (part + 1) / parts).await;
             }
             let done = |outcomes: &BatchOutcomes| {
-                outcomes.acked.iter().map(|rows| u64::from(rows.count())).sum::<u64>()
+                outcomes.acked_batches.iter().map(|rows| u64::from(rows.count())).sum::<u64>()
             };
             let stored = lock(&self.outcomes_by_partition).iter().map(done).sum();
             if lock(&stream.state).gave_up {
@@ -465,8 +469,9 @@ impl WorkloadRun for DataStreamerLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        let none_acked =
-            lock(&self.outcomes_by_partition).iter().all(|outcomes| outcomes.acked.is_empty());
+        let none_acked = lock(&self.outcomes_by_partition)
+            .iter()
+            .all(|outcomes| outcomes.acked_batches.is_empty());
         none_acked.then(|| "no batch of `data_streamer` was acknowledged".to_string())
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct AdminRequestTracker(Mutex<AdminRequestTally>);
 #[derive(Default)]
 struct AdminRequestTally {
     /// Set by the first request.
-    run_probe: Option<RunInspector>,
+    run_inspector: Option<RunInspector>,
     /// The number of requests that are in flight or timed out.
     unanswered_count: u64,
     any_applied: bool,
@@ -28,7 +28,7 @@ impl AdminRequestTracker {
     /// Records that a client issues a request.
     pub(crate) fn record_issued(&self, client: &Client) {
         let mut tally = lock(&self.0);
-        tally.run_probe = Some(client.run_inspector());
+        tally.run_inspector = Some(client.inspector());
         tally.unanswered_count += 1;
     }
 
@@ -49,7 +49,7 @@ impl AdminRequestTracker {
     /// `not_issued` supplies the reason if there was no request.
     pub(crate) fn untested_reason(&self, not_issued: impl FnOnce() -> String) -> Option<String> {
         let tally = lock(&self.0);
-        let Some(probe) = tally.run_probe else { return Some(not_issued()) };
+        let Some(probe) = tally.run_inspector else { return Some(not_issued()) };
         if tally.any_applied || (tally.unanswered_count > 0 && probe.faults_had_effect()) {
             return None;
         }

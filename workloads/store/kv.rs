@@ -14,7 +14,7 @@ use bytes::Bytes;
 use host::Rng;
 use seed::event::OpOutcome;
 use seed::workload::Client;
-use store::client::{Backoff, Client as Store, DuplicateRequest, GetResult, Outcome, RetryPolicy};
+use store::client::{Backoff, Client as Store, DuplicateSendPlan, GetResult, Outcome, RetryPolicy};
 
 use crate::common::mutex::lock;
 use crate::common::values::POOL_START_OFFSET_COUNT;
@@ -43,9 +43,9 @@ pub(crate) fn client_op_numbers(
 pub(crate) fn new_store_client(client: &Client, default_policy: RetryPolicy) -> Store {
     let handle = client.clone();
     let current_policy = move || {
-        let urges = handle.use_retry_hints();
+        let urges = handle.read_retry_hints();
         let pauses = if urges.hurry.is_some() { Backoff::None } else { default_policy.pauses };
-        let twice = urges.repeat.map(|(after, elsewhere)| DuplicateRequest { after, elsewhere });
+        let twice = urges.repeat.map(|(after, elsewhere)| DuplicateSendPlan { after, elsewhere });
         RetryPolicy {
             each: urges.hurry.or(default_policy.each),
             pauses,
@@ -66,7 +66,7 @@ pub(crate) fn retry_policy(attempt: Duration, backoff: bool) -> RetryPolicy {
 }
 
 /// Returns the recorded outcome and version of a command. A version mismatch counts as a failure.
-pub(crate) fn op_end_and_version(outcome: &Outcome) -> (OpOutcome, u64) {
+pub(crate) fn outcome_and_version(outcome: &Outcome) -> (OpOutcome, u64) {
     match outcome {
         Outcome::Ok { version } => (OpOutcome::Ok, *version),
         Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpOutcome::Fail, 0),
@@ -75,7 +75,7 @@ pub(crate) fn op_end_and_version(outcome: &Outcome) -> (OpOutcome, u64) {
 }
 
 /// Returns the id of the value that `client` writes in operation `op`.
-pub(crate) fn value_id(client: u64, op: u64) -> u64 {
+pub(crate) fn make_value_id(client: u64, op: u64) -> u64 {
     client << 32 | op
 }
 
@@ -108,7 +108,7 @@ impl KeyTracker {
     /// Returns the id of a value that was read, or `CORRUPT_VALUE_ID` if its bytes differ from those written
     /// with that id.
     pub(crate) fn identify_value(&self, client: u64, op: u64, read: &Bytes) -> u64 {
-        let id = value_id(client, op);
+        let id = make_value_id(client, op);
         let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();
         match lock(&self.0).values_by_id.get(&id) {
             Some(written) if shared(written, read) || written == read => id,
@@ -165,10 +165,13 @@ mod tests {
     #[test]
     fn corrupt_value_is_detected() {
         let tracker = KeyTracker::default();
-        let id = value_id(1, 5);
+        let id = make_value_id(1, 5);
         tracker.record_value(id, &Bytes::from_static(b"noise"));
         assert_eq!(tracker.identify_value(1, 5, &Bytes::from(b"noise".to_vec())), id);
         assert_eq!(tracker.identify_value(1, 5, &Bytes::from_static(b"noisy")), CORRUPT_VALUE_ID);
-        assert_eq!(tracker.identify_value(9, 9, &Bytes::from_static(b"noise")), value_id(9, 9));
+        assert_eq!(
+            tracker.identify_value(9, 9, &Bytes::from_static(b"noise")),
+            make_value_id(9, 9)
+        );
     }
 }

@@ -23,10 +23,10 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use store::client::{Client as Store, GetResult, Item, Outcome, RangeResult, RetryPolicy};
 
 use crate::common::per_run::PerRunWorkload;
-use crate::common::progress::SuccessTracker;
+use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
 use crate::common::values;
-use crate::store::kv::{self, KeyTracker, value_id};
+use crate::store::kv::{self, KeyTracker, make_value_id};
 
 host::settings! {
     /// The parameters of `kv_mixed`.
@@ -90,7 +90,7 @@ fn new_mixed_load(params: &KvMixedParams, value_size_range: (u64, u64)) -> KvMix
         params: params.clone(),
         value_size_range,
         key_tracker: KeyTracker::default(),
-        successes: SuccessTracker::default(),
+        successes: AnySuccessTracker::default(),
     }
 }
 
@@ -165,7 +165,7 @@ struct KvMixedLoad {
     params: KvMixedParams,
     value_size_range: (u64, u64),
     key_tracker: KeyTracker,
-    successes: SuccessTracker,
+    successes: AnySuccessTracker,
 }
 
 /// The state of one running client.
@@ -213,7 +213,7 @@ impl KvMixedWorker<'_> {
         let within = self.load.params.within;
         let (id, value) = match sampled.kind {
             KvOpKind::Delete => (0, Bytes::new()),
-            _ => (value_id(self.client.number, op), sampled.value.clone()),
+            _ => (make_value_id(self.client.number, op), sampled.value.clone()),
         };
         if id > 0 {
             self.load.key_tracker.record_value(id, &value);
@@ -235,7 +235,7 @@ impl KvMixedWorker<'_> {
                 store.put(key.as_bytes(), op, value, within).await
             }
         };
-        let (end, version) = kv::op_end_and_version(&outcome);
+        let (end, version) = kv::outcome_and_version(&outcome);
         self.load.successes.record_outcome(end == OpOutcome::Ok);
         self.client.record_return(op, end, version, id);
         match outcome {
@@ -304,7 +304,7 @@ impl KvMixedWorker<'_> {
         self.client.record_invocation(sampled.op_number, "transfer", &member.name, 0);
         let outcome =
             self.store_client.transfer_leadership(member.id, self.load.params.within).await;
-        let (end, version) = kv::op_end_and_version(&outcome);
+        let (end, version) = kv::outcome_and_version(&outcome);
         self.load.successes.record_outcome(end == OpOutcome::Ok);
         self.client.record_return(sampled.op_number, end, version, 0);
     }

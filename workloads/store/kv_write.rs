@@ -21,10 +21,10 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use store::client::{Client as Store, RetryPolicy};
 
 use crate::common::per_run::PerRunWorkload;
-use crate::common::progress::SuccessTracker;
+use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
 use crate::common::values::{self, ValueContent};
-use crate::store::kv::{self, KeyTracker, value_id};
+use crate::store::kv::{self, KeyTracker, make_value_id};
 
 host::settings! {
     /// Whether each operation has its own key or uses a shared one.
@@ -104,7 +104,7 @@ fn new_write_load(params: &KvWriteParams, value_size_range: (u64, u64)) -> KvWri
         value_size_range,
         value_pool,
         key_tracker: KeyTracker::default(),
-        successes: SuccessTracker::default(),
+        successes: AnySuccessTracker::default(),
     }
 }
 
@@ -123,7 +123,7 @@ struct KvWriteLoad {
     /// The pool from which values are sliced.
     value_pool: Bytes,
     key_tracker: KeyTracker,
-    successes: SuccessTracker,
+    successes: AnySuccessTracker,
 }
 
 impl KvWriteLoad {
@@ -139,13 +139,13 @@ impl KvWriteLoad {
     }
 
     async fn execute_put(&self, client: &Client, store: &mut Store, put: &SampledPut) {
-        let id = value_id(client.number, put.op_number);
+        let id = make_value_id(client.number, put.op_number);
         self.key_tracker.record_key(client.number, &put.key);
         self.key_tracker.record_value(id, &put.value);
         client.record_invocation(put.op_number, "put", &put.key, id);
         let within = self.params.within;
         let outcome = store.put(put.key.as_bytes(), put.op_number, put.value.clone(), within).await;
-        let (end, version) = kv::op_end_and_version(&outcome);
+        let (end, version) = kv::outcome_and_version(&outcome);
         self.successes.record_outcome(end == OpOutcome::Ok);
         client.record_return(put.op_number, end, version, id);
     }

@@ -67,7 +67,7 @@ impl Event for OperatorActionEvent {
     }
 
     fn facts(&self, facts: &mut DigestWriter<'_>) {
-        facts.word(&self.0);
+        facts.text(&self.0);
     }
 
     fn weight(&self) -> EventWeight {

@@ -176,7 +176,7 @@ impl PlannedMembership {
 /// One sampled membership change.
 struct SampledReconfiguration {
     target: PlannedMembership,
-    catch_up: bool,
+    waits_for_catch_up: bool,
     pause: Duration,
 }
 
@@ -188,7 +188,7 @@ impl ReconfigureLoad {
         rng: &mut Rng,
     ) -> SampledReconfiguration {
         let min_voters = self.params.least as usize;
-        let catch_up = rng.below(1_000_000) < u64::from(self.params.catch_up.0);
+        let waits_for_catch_up = rng.below(1_000_000) < u64::from(self.params.catch_up.0);
         let replace_all = rng.below(1_000_000) < u64::from(self.params.replace_all.0);
         let pause = timing::sample_span(self.params.think, rng);
         let first = rng.below(SAMPLED_CHANGE_KINDS.len() as u64) as usize;
@@ -203,7 +203,7 @@ impl ReconfigureLoad {
             replace_all.then_some(MembershipChangeKind::ReplaceAll).into_iter().chain(kinds);
         let mut possible = kinds.filter_map(|kind| group.with_change(kind, hosts, min_voters, rng));
         let target = possible.next().unwrap_or_else(|| group.clone());
-        SampledReconfiguration { target, catch_up, pause }
+        SampledReconfiguration { target, waits_for_catch_up, pause }
     }
 
     async fn request_change(
@@ -218,7 +218,12 @@ impl ReconfigureLoad {
         client.record_invocation(op, "change", "members", bits);
         let voters = voters.into_iter().collect();
         let learners = learners.into_iter().collect();
-        let target = TargetMembership { voters, learners, catch_up: sampled.catch_up, since: None };
+        let target = TargetMembership {
+            voters,
+            learners,
+            catch_up: sampled.waits_for_catch_up,
+            since: None,
+        };
         let initial =
             PlannedMembership::initial(client.members.all.len() as u64, self.params.voters);
         let differs = sampled.target != initial;

@@ -21,7 +21,7 @@ pub fn ms(n: u64) -> Duration {
 
 pub type Recorder<T> = Arc<Mutex<Vec<T>>>;
 
-pub fn recorded<T: Clone>(told: &Recorder<T>) -> Vec<T> {
+pub fn clone_recorded<T: Clone>(told: &Recorder<T>) -> Vec<T> {
     told.lock().unwrap().clone()
 }
 
@@ -53,7 +53,7 @@ impl WorkloadRun for IdleWorkload {
             let Some(samples) = &self.samples else { return std::future::pending().await };
             let clock = client.host.clock();
             for n in 0.. {
-                samples.lock().unwrap().push((client.number, n * 10, client.use_retry_hints()));
+                samples.lock().unwrap().push((client.number, n * 10, client.read_retry_hints()));
                 clock.sleep(ms(10)).await;
             }
         })
@@ -111,7 +111,7 @@ pub struct TestScenario<'a> {
     pub profile_overrides: &'a [(&'a str, &'a str)],
 }
 
-pub const SAMPLING_SCENARIO: TestScenario<'_> = TestScenario {
+pub const HINT_SAMPLING_SCENARIO: TestScenario<'_> = TestScenario {
     durations_toml: "duration = \"1s\"\nsettle = \"300ms\"",
     host_count: 3,
     workload_kind: "watches",
@@ -120,7 +120,7 @@ pub const SAMPLING_SCENARIO: TestScenario<'_> = TestScenario {
 pub const IDLE_SCENARIO: TestScenario<'_> = TestScenario {
     durations_toml: "duration = \"1s\"\nsettle = \"200ms\"",
     workload_kind: "waits",
-    ..SAMPLING_SCENARIO
+    ..HINT_SAMPLING_SCENARIO
 };
 
 impl TestScenario<'_> {
@@ -173,8 +173,8 @@ pub fn run_expecting_pass(
     outcome
 }
 
-pub fn run_sampling_scenario(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-    SAMPLING_SCENARIO.run_expecting_pass(registry, faults, seed)
+pub fn run_hint_sampling(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
+    HINT_SAMPLING_SCENARIO.run_expecting_pass(registry, faults, seed)
 }
 
 /// Replays a run from its saved plan, which must have at least `min_entries` entries.

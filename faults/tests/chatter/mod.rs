@@ -226,7 +226,7 @@ pub fn longest_arrival_gap_us(log: &[ReceivedMessage], from: u64, to: u64) -> u6
     at.windows(2).map(|w| w[1] - w[0]).max().unwrap_or(u64::MAX)
 }
 
-pub fn sent_in_window(
+pub fn messages_sent_during(
     log: &[ReceivedMessage],
     (from, to): (u64, u64),
     span: (u64, u64),

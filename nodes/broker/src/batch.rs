@@ -159,7 +159,7 @@ impl SizeLimits {
 
     /// Returns the limit on a connection's in-flight request bytes, above which no further request
     /// is read. It allows two maximum-size batches or many small ones.
-    pub(crate) fn max_in_flight_bytes(&self) -> u64 {
+    pub(crate) fn max_in_flight_request_bytes(&self) -> u64 {
         (self.batch_max as u64).saturating_mul(2).max(1 << 20)
     }
 }

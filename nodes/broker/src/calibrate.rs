@@ -19,7 +19,7 @@ use crate::hot_log;
 use crate::place::PartitionId;
 
 /// The length of `format_typical_line`, in bytes.
-const LOG_LINE_BYTES: u64 = 124;
+const TYPICAL_LINE_BYTES: u64 = 124;
 
 /// The size of a record's value, as in the benchmark of the report `chronik_releases`.
 const RECORD_VALUE_BYTES: u64 = 256;
@@ -40,8 +40,13 @@ pub const CALIBRATIONS: &[Calibration] = &[
         kind: "log_line",
         about: "Formatting log lines on the hot path, by bytes of text.",
         unit: "line",
-        unit_bytes: LOG_LINE_BYTES,
-        sizes: &[LOG_LINE_BYTES, 4 * LOG_LINE_BYTES, 12 * LOG_LINE_BYTES, 48 * LOG_LINE_BYTES],
+        unit_bytes: TYPICAL_LINE_BYTES,
+        sizes: &[
+            TYPICAL_LINE_BYTES,
+            4 * TYPICAL_LINE_BYTES,
+            12 * TYPICAL_LINE_BYTES,
+            48 * TYPICAL_LINE_BYTES,
+        ],
         prepare: log_line_job,
     },
     Calibration {
@@ -106,7 +111,7 @@ const fn compression_benchmark(
     Calibration { kind, about, unit: "byte", unit_bytes: 1, sizes: COMPRESSION_SIZES, prepare }
 }
 
-fn synchronous_job(mut iteration: impl FnMut() -> u64 + Send + 'static) -> BenchmarkFn {
+fn job_from_sync_fn(mut iteration: impl FnMut() -> u64 + Send + 'static) -> BenchmarkFn {
     Box::new(move |times| {
         let sum = (0..times).fold(0_u64, |sum, _| sum.wrapping_add(iteration()));
         Box::pin(std::future::ready(sum))
@@ -139,10 +144,10 @@ fn format_typical_line(out: &mut String, place: &PartitionId) {
 }
 
 fn log_line_job(_: &Host, bytes: u64) -> BenchmarkFn {
-    let lines = bytes / LOG_LINE_BYTES;
+    let lines = bytes / TYPICAL_LINE_BYTES;
     let place = PartitionId::new("bench-test", 1);
     let mut text = String::new();
-    synchronous_job(move || {
+    job_from_sync_fn(move || {
         let mut written = 0;
         for _ in 0..lines {
             text.clear();
@@ -156,7 +161,7 @@ fn log_line_job(_: &Host, bytes: u64) -> BenchmarkFn {
 fn record_encode_job(_: &Host, bytes: u64) -> BenchmarkFn {
     let count = bytes / RECORD_VALUE_BYTES;
     let content = incompressible_bytes(RECORD_VALUE_BYTES);
-    synchronous_job(move || {
+    job_from_sync_fn(move || {
         let capacity = count as usize * BatchBuilder::max_record_len(0, content.len());
         let mut batch = BatchBuilder::new(Codec::None, capacity);
         for _ in 0..count {
@@ -167,12 +172,12 @@ fn record_encode_job(_: &Host, bytes: u64) -> BenchmarkFn {
 }
 
 fn compression_job(codec: Codec, content: Bytes) -> BenchmarkFn {
-    synchronous_job(move || codec.compress(black_box(&content)).len() as u64)
+    job_from_sync_fn(move || codec.compress(black_box(&content)).len() as u64)
 }
 
 fn crc32c_job(_: &Host, bytes: u64) -> BenchmarkFn {
     let content = incompressible_bytes(bytes);
-    synchronous_job(move || u64::from(::crc32c::crc32c(black_box(&content))))
+    job_from_sync_fn(move || u64::from(::crc32c::crc32c(black_box(&content))))
 }
 
 /// Generates `bytes` bytes of concatenated JSON events.
@@ -223,7 +228,7 @@ mod tests {
     fn typical_line_has_declared_length() {
         let mut out = String::new();
         format_typical_line(&mut out, &PartitionId::new("bench-test", 1));
-        assert_eq!(out.len() as u64, LOG_LINE_BYTES, "{out}");
+        assert_eq!(out.len() as u64, TYPICAL_LINE_BYTES, "{out}");
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl BrokerChannel {
     }
 
     /// Closes the channel if sent data stays unacknowledged by the peer host for `timeout`.
-    pub(crate) fn set_ack_timeout(&self, timeout: Duration) {
+    pub(crate) fn set_tcp_user_timeout(&self, timeout: Duration) {
         self.inner.sender.lock().give_up_after(timeout);
     }
 

@@ -3,7 +3,7 @@
 //! requests in flight per connection and retries failures.
 //!
 //! [`Cluster`] caches metadata, [`Producer`] sends, [`Consumer`] reads, and [`Member`] reads as
-//! part of a consumer group. A [`BatchObserver`] observes the outcome of each batch.
+//! part of a consumer group. A [`ProducerObserver`] observes the outcome of each batch.
 //!
 //! Not supported: transactions, quotas, old request versions.
 
@@ -111,11 +111,11 @@ pub enum BatchOutcome {
         /// Whether the batch may nevertheless be in the log.
         unknown: bool,
     },
-    /// The batch was skipped without being sent (see [`BatchObserver::skips`]).
+    /// The batch was skipped without being sent (see [`ProducerObserver::skips`]).
     LeftOut,
 }
 
-/// The description of a batch that is passed to a [`BatchObserver`].
+/// The description of a batch that is passed to a [`ProducerObserver`].
 #[derive(Clone, Copy, Debug)]
 pub struct BatchInfo<'a> {
     /// The destination partition.
@@ -142,7 +142,7 @@ pub struct RetryOverrides {
 }
 
 /// An observer of a producer's batches, which can also skip batches and override retry behaviour.
-pub trait BatchObserver: Send + Sync {
+pub trait ProducerObserver: Send + Sync {
     /// Returns whether to skip the batch with this number.
     fn skips(&self, _number: u64) -> bool {
         false
@@ -163,8 +163,6 @@ pub trait BatchObserver: Send + Sync {
 #[doc(hidden)]
 pub use self::BatchInfo as Batch;
 #[doc(hidden)]
-pub use self::BatchObserver as Witness;
-#[doc(hidden)]
 pub use self::BatchOutcome as Outcome;
 #[doc(hidden)]
 pub use self::BufferReservation as Room;
@@ -174,6 +172,8 @@ pub use self::FetchOptions as Patience;
 pub use self::GroupMemberConfig as Membership;
 #[doc(hidden)]
 pub use self::ProcessingTime as Takes;
+#[doc(hidden)]
+pub use self::ProducerObserver as Witness;
 #[doc(hidden)]
 pub use self::ProducerOptions as Options;
 #[doc(hidden)]

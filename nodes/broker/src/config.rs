@@ -2,7 +2,7 @@
 //! group. Where several designs are in known use, a setting selects one, and the default is the
 //! design that keeps every guarantee. Kafka's names are used where they exist.
 //!
-//! Not supported: per-topic settings.
+//! Topics can override some of them at run time; see `control::settings`.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ host::settings! {
     /// A preset for the group commit's queue and batch sizes.
     pub enum WalProfile { Low = "low", Medium = "medium", High = "high", Ultra = "ultra" }
     /// When a group commit starts.
-    pub enum WalCommit { Notify = "notify", Window = "window" }
+    pub enum GroupCommitTrigger { Notify = "notify", Window = "window" }
     /// What a write does when another write holds the queue's lock.
     pub enum Backpressure { Await = "await", TryLock = "try_lock" }
     /// What acks=all waits for.
@@ -20,7 +20,7 @@ host::settings! {
     /// When a request that waits for replication is registered.
     pub enum WaiterRegistration { Before = "before", After = "after" }
     /// How a follower fsyncs fetched batches.
-    pub enum FollowerApply { Grouped = "grouped", Serial = "serial" }
+    pub enum FollowerFsyncMode { Grouped = "grouped", Serial = "serial" }
     /// The source of a new leader's high watermark.
     pub enum WatermarkFrom { Replicas = "replicas", Metadata = "metadata" }
     /// How the high watermark is written to the metadata.
@@ -114,7 +114,7 @@ host::settings! {
         wal_wait: Duration = "0ns", "0ns..10s";
         /// Whether a write triggers the next fsync itself (`notify`) or waits for the end of the
         /// window (`window`).
-        wal_commit: WalCommit = "notify";
+        wal_commit: GroupCommitTrigger = "notify";
         /// The number of records that a log accepts before an fsync: Kafka's
         /// `log.flush.interval.messages`. With 1, each record is fsynced before it counts as
         /// written. With 0 none is, as in most Kafka clusters: the OS writes records back later,
@@ -139,7 +139,7 @@ host::settings! {
         register: WaiterRegistration = "before";
         /// Whether a follower fsyncs fetched batches together (`grouped`) or one at a time
         /// (`serial`).
-        follower_apply: FollowerApply = "grouped";
+        follower_apply: FollowerFsyncMode = "grouped";
         /// How often a broker polls the metadata for leader changes; with 0 it is notified of them
         /// instead.
         discovery_interval: Duration = "0ns", "0ns..1h";
@@ -204,7 +204,11 @@ pub(crate) fn settings_with(changes: &[(&str, &str)]) -> BrokerSettings {
 #[doc(hidden)]
 pub use self::BrokerSettings as Own;
 #[doc(hidden)]
+pub use self::FollowerFsyncMode as FollowerApply;
+#[doc(hidden)]
 pub use self::FullTextIndexMode as Index;
+#[doc(hidden)]
+pub use self::GroupCommitTrigger as WalCommit;
 #[doc(hidden)]
 pub use self::WaiterRegistration as Register;
 

@@ -26,9 +26,9 @@ use crate::wire::{self, RequestParseError};
 struct RequestQueueState {
     requests: VecDeque<(QueuedRequest, u64)>,
     /// The number of requests whose response has not been sent.
-    pending_requests: u64,
+    unanswered_requests: u64,
     /// The total size of the requests whose response has not been sent.
-    pending_bytes: u64,
+    unanswered_bytes: u64,
     closed: bool,
 }
 
@@ -43,8 +43,8 @@ pub(crate) struct RequestQueue {
 impl RequestQueue {
     fn push(&self, turn: QueuedRequest, bytes: u64) {
         let mut state = self.state.lock();
-        state.pending_requests += 1;
-        state.pending_bytes += bytes;
+        state.unanswered_requests += 1;
+        state.unanswered_bytes += bytes;
         state.requests.push_back((turn, bytes));
         drop(state);
         self.request_added.notify_one();
@@ -73,8 +73,8 @@ impl RequestQueue {
     /// Releases the space of a request whose response has been sent.
     fn release_space(&self, bytes: u64) {
         let mut state = self.state.lock();
-        state.pending_requests -= 1;
-        state.pending_bytes -= bytes;
+        state.unanswered_requests -= 1;
+        state.unanswered_bytes -= bytes;
         drop(state);
         self.space_freed.notify_one();
     }
@@ -84,7 +84,7 @@ impl RequestQueue {
         loop {
             {
                 let state = self.state.lock();
-                if state.pending_requests < max_requests && state.pending_bytes < max_bytes {
+                if state.unanswered_requests < max_requests && state.unanswered_bytes < max_bytes {
                     return;
                 }
             }
@@ -102,7 +102,7 @@ pub(crate) async fn receive_requests(
 ) {
     let clock = broker.host.clock();
     let settings = &broker.settings;
-    let max_bytes = broker.size_limits.max_in_flight_bytes();
+    let max_bytes = broker.size_limits.max_in_flight_request_bytes();
     // Reset for each request. Postponing an alarm is free.
     let mut alarm = clock.alarm();
     loop {
@@ -134,9 +134,9 @@ async fn decode_and_begin_request(
     thread: &Thread,
     frame: Chunks,
 ) -> RequestAction {
-    let kind = serve::parse_work_kind(&frame);
+    let kind = serve::cpu_work_kind_for_parsing(&frame);
     let work = Work { kind, bytes: frame.len() };
-    let request = thread.run(work, || wire::parse_request(frame, &broker.size_limits)).await;
+    let request = thread.run_job(work, || wire::parse_request(frame, &broker.size_limits)).await;
     match request {
         Ok(request) => serve::begin_request(broker, thread, request).await,
         Err(RequestParseError::InvalidFrame(_)) => RequestAction::CloseConnection,
@@ -164,7 +164,7 @@ pub(crate) async fn send_responses(
         match serve::build_response(&broker, &thread, turn, &caller).await {
             Ok(Some((class, frame))) => {
                 let work = Work { kind: "response", bytes: frame.len() };
-                thread.run(work, || ()).await;
+                thread.run_job(work, || ()).await;
                 if tx.send(class, frame).await.is_err() {
                     return;
                 }
@@ -189,7 +189,7 @@ mod tests {
         QueuedRequest::EncodedResponse(IoClass(text), Chunks::new())
     }
 
-    fn poll_next_class(queue: &RequestQueue) -> Option<Option<&'static str>> {
+    fn poll_pop_class_name(queue: &RequestQueue) -> Option<Option<&'static str>> {
         let class_name = |turn| match turn {
             QueuedRequest::EncodedResponse(class, _) => class.0,
             QueuedRequest::Produce(_) | QueuedRequest::Unprocessed(_) => "other",
@@ -200,15 +200,15 @@ mod tests {
     #[test]
     fn requests_are_served_in_order_and_drained_before_close() {
         let queue = RequestQueue::default();
-        assert_eq!(poll_next_class(&queue), None, "the queue is empty");
+        assert_eq!(poll_pop_class_name(&queue), None, "the queue is empty");
         queue.push(ready_response("one"), 10);
         queue.push(ready_response("two"), 10);
         queue.close();
         assert_eq!(
-            [poll_next_class(&queue), poll_next_class(&queue)],
+            [poll_pop_class_name(&queue), poll_pop_class_name(&queue)],
             [Some(Some("one")), Some(Some("two"))]
         );
-        assert_eq!(poll_next_class(&queue), Some(None));
+        assert_eq!(poll_pop_class_name(&queue), Some(None));
     }
 
     #[test]
@@ -219,7 +219,7 @@ mod tests {
         queue.push(ready_response("two"), 60);
         assert!(poll_once(queue.wait_for_room(3, 100)).is_none(), "too many bytes");
         assert!(poll_once(queue.wait_for_room(2, 1000)).is_none(), "too many requests");
-        assert!(poll_next_class(&queue).is_some());
+        assert!(poll_pop_class_name(&queue).is_some());
         assert!(
             poll_once(queue.wait_for_room(2, 1000)).is_none(),
             "the response has not been sent"

@@ -35,7 +35,7 @@ use tokio::sync::Notify;
 use crate::api::REPLICA_FETCH_CLASS;
 use crate::batch::{self, BatchOrigin, RecordBatch, SizeLimits};
 use crate::channel::BrokerChannel;
-use crate::config::{BrokerSettings, FollowerApply};
+use crate::config::{BrokerSettings, FollowerFsyncMode};
 use crate::place::PartitionId;
 use crate::replica::{Replica, ReplicaContext};
 use crate::wire::{FetchedPartition, ZeroCopyFetchRequest, ZeroCopyFetchResponse, topic_name};
@@ -63,9 +63,9 @@ pub(crate) struct ReplicaFetcher {
     response_timeout: Duration,
     max_bytes: i32,
     applies_serially: bool,
-    batch_limits: SizeLimits,
+    batch_size_limits: SizeLimits,
     followed: Mutex<Vec<FollowedReplica>>,
-    followed_changed: Notify,
+    followed_change_notify: Notify,
 }
 
 /// The state kept between fetches on one connection.
@@ -92,7 +92,7 @@ impl ReplicaFetcher {
         settings: &BrokerSettings,
         leader: i32,
     ) -> Arc<ReplicaFetcher> {
-        let member = u64::try_from(leader).ok().and_then(|id| common.members.get(id));
+        let member = u64::try_from(leader).ok().and_then(|id| common.cluster_members.get(id));
         let fetcher = Arc::new(ReplicaFetcher {
             context: common.clone(),
             leader,
@@ -101,10 +101,10 @@ impl ReplicaFetcher {
             max_wait: settings.replica_fetch_wait,
             response_timeout: settings.replica_lag_max,
             max_bytes: i32::try_from(settings.fetch_max.0).unwrap_or(i32::MAX),
-            applies_serially: settings.follower_apply == FollowerApply::Serial,
-            batch_limits: SizeLimits::from_settings(settings),
+            applies_serially: settings.follower_apply == FollowerFsyncMode::Serial,
+            batch_size_limits: SizeLimits::from_settings(settings),
             followed: Mutex::default(),
-            followed_changed: Notify::new(),
+            followed_change_notify: Notify::new(),
         });
         drop(common.thread.spawn("follow", fetcher.clone().run()));
         fetcher
@@ -118,7 +118,7 @@ impl ReplicaFetcher {
         };
         if names(&current) != names(&list) {
             *current = list;
-            self.followed_changed.notify_one();
+            self.followed_change_notify.notify_one();
         }
     }
 
@@ -134,7 +134,7 @@ impl ReplicaFetcher {
         let mut backoff = shortest;
         loop {
             if self.followed().is_empty() {
-                self.followed_changed.notified().await;
+                self.followed_change_notify.notified().await;
                 continue;
             }
             let host = &self.context.host;
@@ -142,8 +142,8 @@ impl ReplicaFetcher {
                 BrokerChannel::connect(host, &self.thread, addr, "follower", longest).await
             {
                 // Detect a network partition quickly. The response itself may take longer (see
-                // `fetch_with_probes`).
-                channel.set_ack_timeout(longest);
+                // `fetch_with_keepalive`).
+                channel.set_tcp_user_timeout(longest);
                 let mut state = FetchLoopState::default();
                 loop {
                     match self.fetch_once(&channel, &mut state).await {
@@ -156,7 +156,7 @@ impl ReplicaFetcher {
                     }
                 }
             } else {
-                let _ = clock.timeout(backoff, self.followed_changed.notified()).await;
+                let _ = clock.timeout(backoff, self.followed_change_notify.notified()).await;
             }
             backoff = (backoff * 2).min(longest);
         }
@@ -191,7 +191,7 @@ impl ReplicaFetcher {
             return match clock
                 .timeout(
                     next_backoff_end.unwrap_or(self.max_wait),
-                    self.followed_changed.notified(),
+                    self.followed_change_notify.notified(),
                 )
                 .await
             {
@@ -207,8 +207,8 @@ impl ReplicaFetcher {
         let wait = next_backoff_end.unwrap_or(self.max_wait).min(self.max_wait);
         let request = ZeroCopyFetchRequest(self.build_request(&requested, wait));
         let response = {
-            let mut call = pin!(self.fetch_with_probes(channel, &request, wait));
-            let mut changed = pin!(self.followed_changed.notified());
+            let mut call = pin!(self.fetch_with_keepalive(channel, &request, wait));
+            let mut changed = pin!(self.followed_change_notify.notified());
             poll_fn(|cx| match call.as_mut().poll(cx) {
                 Poll::Ready(response) => Poll::Ready(Some(response)),
                 Poll::Pending => changed.as_mut().poll(cx).map(|()| None),
@@ -232,7 +232,7 @@ impl ReplicaFetcher {
     /// Fetches the records that the leader has, or receives within `wait`. While the response is
     /// overdue, sends ApiVersions probes at growing intervals. An unacknowledged probe closes the
     /// connection.
-    async fn fetch_with_probes(
+    async fn fetch_with_keepalive(
         &self,
         channel: &BrokerChannel,
         request: &ZeroCopyFetchRequest,
@@ -360,9 +360,10 @@ impl ReplicaFetcher {
             let bytes = records.len();
             // Records that arrived in several chunks have their own allocation.
             let response_bytes = if records.parts().count() == 1 { response_bytes } else { 0 };
-            let read =
-                || batch::parse_batches(records, BatchOrigin::BrokerOrDisk, &self.batch_limits);
-            let batches = self.thread.run(Work { kind: "crc32c", bytes }, read).await;
+            let read = || {
+                batch::parse_batches(records, BatchOrigin::BrokerOrDisk, &self.batch_size_limits)
+            };
+            let batches = self.thread.run_job(Work { kind: "crc32c", bytes }, read).await;
             let Ok(batches) = batches else { return rejected() };
             let batches: Vec<_> = batches
                 .into_iter()

@@ -66,12 +66,12 @@ impl HotPathLogger {
         for step in 0..self.lines_per_request {
             written += self.push_line(wall, step, place, offset, bytes);
         }
-        thread.run(Work { kind: "log_line", bytes: written }, || ()).await;
+        thread.run_job(Work { kind: "log_line", bytes: written }, || ()).await;
     }
 
     /// Logs one line for a caller that holds a lock, and returns the work that the caller must
     /// charge. Returns `None` if logging is disabled.
-    pub(crate) fn log_under_lock(
+    pub(crate) fn log_line_uncharged(
         &self,
         place: &PartitionId,
         offset: i64,

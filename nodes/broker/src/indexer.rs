@@ -65,7 +65,7 @@ struct IndexerShared {
     log_queue_fill: Option<LogQueueFillFn>,
     pending_by_topic: Mutex<PendingByTopic>,
     /// Notified when a topic gets its first pending documents or fills a batch.
-    documents_added: Notify,
+    documents_notify: Notify,
 }
 
 /// A broker's indexer, or `None` if indexing is off. Cheap to clone.
@@ -100,7 +100,7 @@ impl FullTextIndexer {
             log_queue_fill: (settings.indexer_priority == IndexPriority::Dynamic)
                 .then_some(pressure),
             pending_by_topic: Mutex::default(),
-            documents_added: Notify::new(),
+            documents_notify: Notify::new(),
         });
         inner.thread.spawn("indexer", inner.clone().run());
         FullTextIndexer(Some(inner))
@@ -118,7 +118,7 @@ impl FullTextIndexer {
         waiting.record_count += records;
         waiting.total_bytes += bytes;
         if first || (was_partial && waiting.record_count >= DOCUMENTS_PER_BATCH) {
-            inner.documents_added.notify_one();
+            inner.documents_notify.notify_one();
         }
     }
 }
@@ -137,7 +137,7 @@ impl IndexerShared {
                 }
                 continue;
             }
-            let documents_added = self.documents_added.notified();
+            let documents_added = self.documents_notify.notified();
             match next {
                 Some(at) => {
                     self.host.clock().timeout(at.since(now), documents_added).await;
@@ -199,7 +199,7 @@ impl IndexerShared {
         };
         for _ in 0..records {
             let work = Work { kind: "index_document", bytes: bytes / records };
-            self.thread.run(work, || ()).await;
+            self.thread.run_job(work, || ()).await;
         }
         let written = (bytes * INDEX_SIZE_PERCENT / 100).max(1);
         let segment = self.get_or_open_segment(segments, topic).await?;

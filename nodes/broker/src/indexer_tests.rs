@@ -51,7 +51,7 @@ impl IndexerFixture {
     }
 
     /// Acquires the lock. Dropping the returned file releases it.
-    fn lock_file(&self, name: &'static str) -> File {
+    fn acquire_file_lock(&self, name: &'static str) -> File {
         let (tx, rx) = oneshot::channel();
         let disk = self.machine.host().disk();
         self.machine.host().thread("other").spawn("lock", async move {
@@ -97,7 +97,7 @@ fn full_batch_is_indexed_immediately_and_remainder_after_a_second() {
 fn batch_is_dropped_after_three_failed_lock_attempts() {
     let fixture =
         IndexerFixture::new("busy", &[("indexer", "on"), ("indexer_device", "same")], (0, 1));
-    let held = fixture.lock_file("index/t/.writer.lock");
+    let held = fixture.acquire_file_lock("index/t/.writer.lock");
     fixture.indexer.queue_records(&test_topic_name(), 1_000, 100_000);
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(fixture.len("index/t/segment"), 0);
@@ -113,7 +113,7 @@ fn batch_is_dropped_after_three_failed_lock_attempts() {
 fn shared_directory_lock_excludes_other_brokers() {
     let fixture = IndexerFixture::new("shared", &[("indexer", "shared")], (0, 1));
     let written = (0..10).any(|_| {
-        let held = fixture.lock_file("common/index/t/.writer.lock");
+        let held = fixture.acquire_file_lock("common/index/t/.writer.lock");
         fixture.indexer.queue_records(&test_topic_name(), 1_000, 100_000);
         std::thread::sleep(Duration::from_millis(70));
         assert_eq!(fixture.len("volumes/index/t/segment"), 0);

@@ -42,7 +42,7 @@ struct FollowerProgress {
     /// When the follower was last known to be fully caught up.
     last_caught_up: Mono,
     /// The time of the follower's last fetch, and the leader's log end offset at that time.
-    last_fetch: (Mono, i64),
+    last_fetch_time_and_log_end: (Mono, i64),
     /// The follower's log start offset, or -1 before its first fetch in this epoch.
     start_offset: i64,
 }
@@ -278,7 +278,7 @@ impl Partition {
             ReplicaRole::Follower { leader } if same && *leader == state.leader => return effects,
             ReplicaRole::Leaderless if same && state.leader < 0 => return effects,
             ReplicaRole::Leader(_) => {
-                effects.leadership_lost = true;
+                effects.leader_epoch_ended = true;
                 let place = self.id.clone();
                 let epoch = self.leader_epoch;
                 effects.events.push(Event::LeaderEnds { place, epoch });
@@ -302,7 +302,7 @@ impl Partition {
     pub(crate) fn resign_for_shutdown(&mut self) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         if self.is_leader() {
-            effects.leadership_lost = true;
+            effects.leader_epoch_ended = true;
             let place = self.id.clone();
             let epoch = self.leader_epoch;
             effects.events.push(Event::LeaderEnds { place, epoch });
@@ -329,7 +329,7 @@ impl Partition {
             end_offset: -1,
             broker_epoch: -1,
             last_caught_up: now,
-            last_fetch: (now, i64::MAX),
+            last_fetch_time_and_log_end: (now, i64::MAX),
             start_offset: -1,
         };
         let others = state.replicas.iter().filter(|id| **id != self.rules.broker_id);
@@ -395,10 +395,10 @@ impl Partition {
         known.broker_epoch = broker_epoch;
         if offset >= end {
             known.last_caught_up = now;
-        } else if offset >= known.last_fetch.1 {
-            known.last_caught_up = known.last_caught_up.max(known.last_fetch.0);
+        } else if offset >= known.last_fetch_time_and_log_end.1 {
+            known.last_caught_up = known.last_caught_up.max(known.last_fetch_time_and_log_end.0);
         }
-        known.last_fetch = (now, end);
+        known.last_fetch_time_and_log_end = (now, end);
         if known.end_offset != offset {
             let in_sync = leading.isr.contains(&follower);
             effects.follower_ack = Some((known.end_offset, offset, in_sync));
@@ -429,7 +429,7 @@ impl Partition {
         }
     }
 
-    /// Proposes removing followers from the ISR that have lagged for longer than `lag_max`.
+    /// Proposes removing followers from the ISR that have lagged for longer than `follower_lag_max`.
     pub(crate) fn maybe_shrink_isr(&mut self, now: Mono) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         let me = self.rules.broker_id;

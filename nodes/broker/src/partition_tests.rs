@@ -128,7 +128,7 @@ fn requests_with_wrong_leader_epoch_are_rejected() {
     );
     assert_eq!(event_names(&effects), ["leader_ends", "follower_begins"]);
     assert!(
-        effects.leadership_lost
+        effects.leader_epoch_ended
             && partition.accepts_fetch_response(2, 6)
             && !partition.accepts_fetch_response(2, 5)
     );

@@ -25,7 +25,7 @@ impl PartitionId {
 
 impl DigestField for PartitionId {
     fn note(&self, facts: &mut DigestWriter<'_>) {
-        facts.word(&self.topic).num(u64::from(self.partition));
+        facts.text(&self.topic).num(u64::from(self.partition));
     }
 }
 

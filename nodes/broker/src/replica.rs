@@ -40,10 +40,10 @@ struct ReplicaState {
 /// State shared by all replicas of a broker.
 pub(crate) struct ReplicaContext {
     pub(crate) host: Host,
-    pub(crate) members: Members,
+    pub(crate) cluster_members: Members,
     pub(crate) control_plane: ControlPlane,
     pub(crate) rules: ReplicationRules,
-    pub(crate) hot_log: HotPathLogger,
+    pub(crate) hot_path_logger: HotPathLogger,
     /// The memory budget for caching recent batches, shared by all logs.
     pub(crate) cache_budget: CacheBudget,
     /// The thread that sends requests to the controller and handles log notifications.
@@ -51,7 +51,7 @@ pub(crate) struct ReplicaContext {
     /// The first log failure. `failure_signal` is notified when it is set.
     pub(crate) first_log_failure: Mutex<Option<io::Error>>,
     pub(crate) failure_signal: Notify,
-    pub(crate) retention: RetentionWatchList,
+    pub(crate) retention_watch_list: RetentionWatchList,
 }
 
 /// This broker's replica of a partition.
@@ -64,7 +64,7 @@ pub(crate) struct Replica {
     size_limits: Mutex<SizeLimits>,
     role_lock: RwLock<()>,
     /// Notified when a follower's log start offset changes.
-    log_start_changed: Notify,
+    log_start_notify: Notify,
 }
 
 /// The leader epoch and offsets of an appended batch.
@@ -106,7 +106,7 @@ impl Replica {
             &common.host,
             &partition_id,
             own,
-            (&common.hot_log, &common.cache_budget),
+            (&common.hot_path_logger, &common.cache_budget),
             on_progress,
         )
         .await?;
@@ -127,7 +127,7 @@ impl Replica {
                 state,
                 size_limits,
                 role_lock: gate,
-                log_start_changed: begun,
+                log_start_notify: begun,
             }
         });
         let _ = replica_slot.set(Arc::downgrade(&replica));
@@ -154,10 +154,10 @@ impl Replica {
         for event in effects.events {
             self.context.host.emit(event);
         }
-        if effects.leadership_lost && !self.rules().injected_bugs.wait_outlives_epoch {
+        if effects.leader_epoch_ended && !self.rules().injected_bugs.wait_outlives_epoch {
             state.waiting_requests.fail_all_waiters();
         }
-        if effects.leadership_lost || role_changed {
+        if effects.leader_epoch_ended || role_changed {
             state.waiting_requests.wake_all_watchers();
         }
         if let Some((from, to, in_sync)) = effects.follower_ack
@@ -392,7 +392,7 @@ impl Replica {
             needed,
             isr_only: !self.rules().needs_two_followers,
         };
-        thread.run(Work { kind: "task_spawn", bytes: 0 }, || ()).await;
+        thread.run_job(Work { kind: "task_spawn", bytes: 0 }, || ()).await;
         let replica = self.weak_self.upgrade()?;
         let pending = pending.clone();
         let register = async move {
@@ -526,12 +526,12 @@ impl Replica {
         // Check under the lock: a new registration appears in the metadata before its effects reach
         // this partition.
         let unchecked = self.rules().injected_bugs.registration_unchecked;
-        if !unchecked && !self.context.control_plane.metadata().with_image(is_current) {
+        if !unchecked && !self.context.control_plane.metadata().with_applied_image(is_current) {
             return Err(ResponseError::StaleBrokerEpoch);
         }
         let effects = state.partition.on_follower_fetch(follower, offset, now)?;
         if state.partition.set_follower_start_offset(id, start) {
-            self.log_start_changed.notify_waiters();
+            self.log_start_notify.notify_waiters();
         }
         self.apply_effects(&mut state, effects);
         Ok(())
@@ -546,7 +546,7 @@ impl Replica {
     ) -> Result<i64, ResponseError> {
         let clock = self.context.host.clock();
         loop {
-            let changed = self.log_start_changed.notified();
+            let changed = self.log_start_notify.notified();
             let low =
                 self.with_partition(|partition| partition.low_watermark(self.log.start_offset()));
             let low = low.ok_or(ResponseError::NotLeaderOrFollower)?;

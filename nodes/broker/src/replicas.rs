@@ -41,7 +41,7 @@ pub(crate) struct ReplicaManager {
     /// One fetcher per leader id.
     fetchers: Mutex<BTreeMap<i32, Arc<ReplicaFetcher>>>,
     /// Notified when metadata has been applied to a partition.
-    metadata_applied: Notify,
+    metadata_applied_notify: Notify,
 }
 
 impl ReplicaManager {
@@ -55,7 +55,7 @@ impl ReplicaManager {
             settings: own.clone(),
             by_topic,
             fetchers,
-            metadata_applied: followed,
+            metadata_applied_notify: followed,
         }
     }
 
@@ -97,7 +97,9 @@ impl ReplicaManager {
             if places.last().is_none_or(|(last, _)| *last != place) {
                 places.push((place, 0));
             }
-            if let (Some(mark), Some((_, known))) = (parse_topic_marker(file), places.last_mut()) {
+            if let (Some(mark), Some((_, known))) =
+                (parse_incarnation_file_name(file), places.last_mut())
+            {
                 *known = mark;
             }
         }
@@ -122,7 +124,7 @@ impl ReplicaManager {
             // directory has any other file.
             host.disk()
                 .open(
-                    &format!("log/{place}/{mark}{TOPIC_MARKER_SUFFIX}"),
+                    &format!("log/{place}/{mark}{INCARNATION_FILE_SUFFIX}"),
                     OpenMode::CreateIfMissing,
                 )
                 .await?;
@@ -214,17 +216,17 @@ impl ReplicaManager {
                 }
                 let fenced = state.replicas.iter().copied().filter(|id| !image.is_alive(*id));
                 replica.apply_metadata(state, &fenced.collect::<Vec<_>>()).await?;
-                self.metadata_applied.notify_waiters();
+                self.metadata_applied_notify.notify_waiters();
             }
         }
         self.assign_fetchers();
-        self.metadata_applied.notify_waiters();
+        self.metadata_applied_notify.notify_waiters();
         Ok(())
     }
 
     /// Completes the next time metadata has been applied to one or all partitions.
-    pub(crate) fn metadata_applied(&self) -> Notified<'_> {
-        self.metadata_applied.notified()
+    pub(crate) fn wait_metadata_applied(&self) -> Notified<'_> {
+        self.metadata_applied_notify.notified()
     }
 
     /// Assigns each followed partition to the fetcher for its leader.
@@ -280,11 +282,11 @@ fn parse_log_path(name: &str) -> Option<(PartitionId, &str)> {
 }
 
 /// The suffix of the marker file that identifies a directory's topic.
-const TOPIC_MARKER_SUFFIX: &str = ".topic";
+const INCARNATION_FILE_SUFFIX: &str = ".topic";
 
 /// Returns the topic's marker id if `file` is a marker file.
-fn parse_topic_marker(file: &str) -> Option<u64> {
-    file.strip_suffix(TOPIC_MARKER_SUFFIX)?.parse().ok()
+fn parse_incarnation_file_name(file: &str) -> Option<u64> {
+    file.strip_suffix(INCARNATION_FILE_SUFFIX)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -297,9 +299,9 @@ mod tests {
         assert_eq!(place, Some((PartitionId::new("a-b.c", 12), "00000000000000000000.log")));
         assert_eq!(
             (
-                parse_topic_marker("17.topic"),
-                parse_topic_marker("x.topic"),
-                parse_topic_marker("17.log")
+                parse_incarnation_file_name("17.topic"),
+                parse_incarnation_file_name("x.topic"),
+                parse_incarnation_file_name("17.log")
             ),
             (Some(17), None, None)
         );

@@ -40,7 +40,7 @@ impl RetentionWatchList {
 
     /// Registers a replica's log for retention checks. The first call starts the retention task.
     pub(crate) fn watch(common: &Arc<ReplicaContext>, replica: &Weak<Replica>) {
-        let mut watched = common.retention.replicas.lock();
+        let mut watched = common.retention_watch_list.replicas.lock();
         let is_first = watched.is_none();
         let watched = watched.get_or_insert_default();
         if !watched.iter().any(|known| known.ptr_eq(replica)) {
@@ -65,17 +65,17 @@ async fn enforce_retention(common: Arc<ReplicaContext>) {
     let mut ages = SegmentAges::read(&disk).await;
     let mut last_check = clock.now();
     loop {
-        clock.sleep(common.retention.check_interval).await;
+        clock.sleep(common.retention_watch_list.check_interval).await;
         let now = clock.now();
         let elapsed = now.since(std::mem::replace(&mut last_check, now));
         let mut next = SegmentAges::default();
-        for replica in common.retention.live_replicas() {
+        for replica in common.retention_watch_list.live_replicas() {
             let policy = replica.log.policy();
             if !policy.has_retention_limit() {
                 continue;
             }
             let (closed, bytes) = replica.log.closed_segments();
-            let closed = next.advance(&ages, elapsed, &replica.partition_id, closed);
+            let closed = next.age_closed_segments(&ages, elapsed, &replica.partition_id, closed);
             let delete_limit = match common.rules.injected_bugs.deleted_too_early {
                 true => i64::MAX,
                 // A new leader may hold records that are not yet visible, so no consumer has read
@@ -104,7 +104,7 @@ struct SegmentAges(BTreeMap<PartitionId, BTreeMap<u32, Duration>>);
 impl SegmentAges {
     /// Records and returns the ages of a log's closed segments. Each is its age in `before` plus
     /// `elapsed`, or zero if the segment is new.
-    fn advance(
+    fn age_closed_segments(
         &mut self,
         before: &SegmentAges,
         elapsed: Duration,
@@ -197,23 +197,29 @@ mod tests {
         let t = PartitionId::new("t", 0);
         let u = PartitionId::new("u.v_w-x", 1);
         let mut first = SegmentAges::default();
-        let aged = first.advance(&SegmentAges::default(), SECOND, &t, vec![closed_segment(0)]);
+        let aged =
+            first.age_closed_segments(&SegmentAges::default(), SECOND, &t, vec![closed_segment(0)]);
         assert_eq!(aged, [(closed_segment(0), Duration::ZERO)]);
-        assert_eq!(first.advance(&SegmentAges::default(), SECOND, &u, Vec::new()), []);
+        assert_eq!(first.age_closed_segments(&SegmentAges::default(), SECOND, &u, Vec::new()), []);
         let mut second = SegmentAges::default();
-        let aged = second.advance(&first, SECOND, &t, vec![closed_segment(0), closed_segment(10)]);
+        let aged = second.age_closed_segments(
+            &first,
+            SECOND,
+            &t,
+            vec![closed_segment(0), closed_segment(10)],
+        );
         assert_eq!(aged, [(closed_segment(0), SECOND), (closed_segment(10), Duration::ZERO)]);
-        second.advance(&first, SECOND, &u, vec![closed_segment(7)]);
+        second.age_closed_segments(&first, SECOND, &u, vec![closed_segment(7)]);
         assert_eq!(SegmentAges::decode(&second.encode()), Some(second.clone()));
         let recreated = ClosedSegment { salt: 99, ..closed_segment(0) };
-        let aged = SegmentAges::default().advance(&second, SECOND, &t, vec![recreated]);
+        let aged = SegmentAges::default().age_closed_segments(&second, SECOND, &t, vec![recreated]);
         assert_eq!(
             aged,
             [(recreated, Duration::ZERO)],
             "a recreated topic's segment starts at age zero"
         );
         let mut third = SegmentAges::default();
-        let aged = third.advance(&second, SECOND / 2, &t, vec![closed_segment(10)]);
+        let aged = third.age_closed_segments(&second, SECOND / 2, &t, vec![closed_segment(10)]);
         assert_eq!(aged, [(closed_segment(10), SECOND / 2)]);
         assert_eq!(third.0.len(), 1, "deleted segments are dropped");
     }
@@ -221,7 +227,7 @@ mod tests {
     #[test]
     fn truncated_or_corrupt_ages_file_is_ignored() {
         let mut ages = SegmentAges::default();
-        ages.advance(
+        ages.age_closed_segments(
             &SegmentAges::default(),
             SECOND,
             &PartitionId::new("t", 3),

@@ -65,7 +65,7 @@ pub(crate) type HandlerResult = io::Result<Option<(IoClass, Chunks)>>;
 
 /// Returns the kind of CPU work that parsing `frame` is charged as. Fetch requests have a separate
 /// cost.
-pub(crate) fn parse_work_kind(frame: &Chunks) -> &'static str {
+pub(crate) fn cpu_work_kind_for_parsing(frame: &Chunks) -> &'static str {
     // A request starts with its API key.
     let is_fetch = frame.parts().next().is_some_and(|head| head.starts_with(&[0, 1]));
     if is_fetch { "fetch_request" } else { "request" }
@@ -124,7 +124,7 @@ async fn wait_for_leader_replica(
     };
     let clock = broker.host.clock();
     loop {
-        let applied = replicas.metadata_applied();
+        let applied = replicas.wait_metadata_applied();
         if let Some(replica) = leads() {
             return Ok(replica);
         }
@@ -155,7 +155,7 @@ async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteT
         deleted && current.is_some_and(|current| Arc::ptr_eq(&current, copy))
     };
     loop {
-        let applied = broker.replicas.metadata_applied();
+        let applied = broker.replicas.wait_metadata_applied();
         let left = deadline.since(clock.now());
         if left.is_zero() || !replicas.iter().any(lingers) {
             return response;

@@ -62,9 +62,9 @@ pub(crate) struct Broker {
     pub(crate) control_plane: ControlPlane,
     pub(crate) groups: GroupCoordinator,
     pub(crate) replicas: Arc<ReplicaManager>,
-    pub(crate) hot_log: HotPathLogger,
-    pub(crate) indexer: FullTextIndexer,
-    pub(crate) watermarks: WatermarkUpdater<ControlPlane>,
+    pub(crate) hot_path_logger: HotPathLogger,
+    pub(crate) full_text_indexer: FullTextIndexer,
+    pub(crate) watermark_updater: WatermarkUpdater<ControlPlane>,
     worker_threads: Vec<Thread>,
     next_unique_id: AtomicU64,
     connections: Mutex<BTreeMap<u64, OpenConnection>>,
@@ -86,18 +86,18 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let control_plane =
         control::start_control_plane(&host, &config, &members, Box::new(peers)).await?;
     let listener = host.net().listen(&me.client_addr).await?;
-    let hot_log = HotPathLogger::new(&host, settings.hot_log_lines);
+    let hot_path_logger = HotPathLogger::new(&host, settings.hot_log_lines);
     let common = Arc::new(ReplicaContext {
         host: host.clone(),
-        members: members.clone(),
+        cluster_members: members.clone(),
         control_plane: control_plane.clone(),
         rules: ReplicationRules::new(&host, me.id as i32, &settings),
-        hot_log: hot_log.clone(),
+        hot_path_logger: hot_path_logger.clone(),
         cache_budget: CacheBudget::from_settings(&settings),
         thread: host.thread("fetch"),
         first_log_failure: Mutex::default(),
         failure_signal: Notify::new(),
-        retention: RetentionWatchList::with_check_interval(settings.retention_check),
+        retention_watch_list: RetentionWatchList::with_check_interval(settings.retention_check),
     });
     let workers = WORKER_THREAD_NAMES
         .split(' ')
@@ -109,17 +109,17 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         move || weak_replicas.upgrade().map_or((0, 1), |replicas| replicas.longest_queue_fill());
     let broker = Arc::new(Broker {
         size_limits: SizeLimits::from_settings(&settings),
-        indexer: FullTextIndexer::start(&host, &settings, Arc::new(pressure)),
+        full_text_indexer: FullTextIndexer::start(&host, &settings, Arc::new(pressure)),
         replicas,
         worker_threads: workers.collect(),
         next_unique_id: AtomicU64::new(0),
         connections: Mutex::default(),
-        watermarks: WatermarkUpdater::start(&host, &settings, control_plane.clone()),
+        watermark_updater: WatermarkUpdater::start(&host, &settings, control_plane.clone()),
         groups: GroupCoordinator::new(&host, &control_plane, settings.group_initial_delay),
         host,
         settings,
         control_plane,
-        hot_log,
+        hot_path_logger,
     });
     let accepting =
         broker.worker_threads[0].spawn("accept", accept_connections(broker.clone(), listener));
@@ -162,7 +162,7 @@ impl Broker {
             failed.map(|why| {
                 BrokerExitReason::RaftOrLogEnded(Err(with_recovery_advice(
                     &why,
-                    self.replicas.context.members.all.len(),
+                    self.replicas.context.cluster_members.all.len(),
                 )))
             })
         })
@@ -231,7 +231,7 @@ impl Broker {
                 let _ = self
                     .host
                     .clock()
-                    .timeout(SHUTDOWN_TIMEOUT, self.control_plane.request_shutdown())
+                    .timeout(SHUTDOWN_TIMEOUT, self.control_plane.request_controlled_shutdown())
                     .await;
                 self.replicas.resign_for_shutdown().await;
                 self.close_connections().await;

@@ -27,7 +27,7 @@ pub(crate) enum ProduceWaitOutcome {
 #[derive(Debug, Default)]
 pub(crate) struct PendingProduce {
     state: Mutex<PendingProduceState>,
-    changed: Notify,
+    change_notify: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ impl PendingProduce {
     pub(crate) fn new(parts: usize) -> Arc<PendingProduce> {
         let state =
             Mutex::new(PendingProduceState { outcomes: vec![None; parts], unsettled_count: parts });
-        Arc::new(PendingProduce { state, changed: Notify::new() })
+        Arc::new(PendingProduce { state, change_notify: Notify::new() })
     }
 
     /// Sets the outcome of one partition, unless it already has one.
@@ -52,7 +52,7 @@ impl PendingProduce {
             state.unsettled_count -= 1;
             if state.unsettled_count == 0 {
                 drop(state);
-                self.changed.notify_one();
+                self.change_notify.notify_one();
             }
         }
     }
@@ -70,7 +70,7 @@ impl PendingProduce {
     /// Completes once every partition has an outcome.
     pub(crate) async fn wait_until_settled(&self) {
         while !self.is_settled() {
-            self.changed.notified().await;
+            self.change_notify.notified().await;
         }
     }
 }
@@ -280,7 +280,7 @@ impl WaitingRequests {
 mod tests {
     use super::*;
 
-    fn wait_outcomes(pendings: &[Arc<PendingProduce>]) -> Vec<Option<ProduceWaitOutcome>> {
+    fn current_outcomes(pendings: &[Arc<PendingProduce>]) -> Vec<Option<ProduceWaitOutcome>> {
         pendings.iter().map(|p| p.outcome(0)).collect()
     }
 
@@ -292,14 +292,14 @@ mod tests {
         waits.register_waiter(10, ProduceWaitCondition::Replicated, &pending[1], 0);
         waits.register_waiter(20, ProduceWaitCondition::Durable, &pending[2], 0);
         waits.complete_up_to(15, 5);
-        assert_eq!(wait_outcomes(&pending), [Some(ProduceWaitOutcome::AcksMet), None, None]);
+        assert_eq!(current_outcomes(&pending), [Some(ProduceWaitOutcome::AcksMet), None, None]);
         waits.complete_up_to(15, 10);
         assert_eq!(
-            wait_outcomes(&pending),
+            current_outcomes(&pending),
             [Some(ProduceWaitOutcome::AcksMet), Some(ProduceWaitOutcome::AcksMet), None]
         );
         waits.fail_all_waiters();
-        assert_eq!(wait_outcomes(&pending)[2], Some(ProduceWaitOutcome::LeadershipLost));
+        assert_eq!(current_outcomes(&pending)[2], Some(ProduceWaitOutcome::LeadershipLost));
     }
 
     #[test]
@@ -337,7 +337,7 @@ mod tests {
             "a replica that joined the ISR does not have the records yet"
         );
         waits.complete_up_to(99, 99);
-        assert_eq!(wait_outcomes(&[early, late]), [Some(ProduceWaitOutcome::AcksMet), None]);
+        assert_eq!(current_outcomes(&[early, late]), [Some(ProduceWaitOutcome::AcksMet), None]);
     }
 
     #[test]

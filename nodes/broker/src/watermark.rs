@@ -78,10 +78,10 @@ struct WatermarkUpdaterShared<M> {
     host: Host,
     store: M,
     pending: Mutex<PendingWatermarks>,
-    pending_changed: Notify,
+    pending_notify: Notify,
     /// The lock that all spawned proposal tasks contend for.
     proposal_lock: tokio::sync::Mutex<()>,
-    proposal_tasks: Mutex<ProposalTaskUsage>,
+    proposal_task_usage: Mutex<ProposalTaskUsage>,
 }
 
 /// Propagates the high watermarks of a broker's partitions to the metadata. Cheap to clone.
@@ -98,9 +98,9 @@ impl<M: WatermarkStore> WatermarkUpdater<M> {
             host: host.clone(),
             store,
             pending: Mutex::default(),
-            pending_changed: Notify::new(),
+            pending_notify: Notify::new(),
             proposal_lock: tokio::sync::Mutex::new(()),
-            proposal_tasks: Mutex::default(),
+            proposal_task_usage: Mutex::default(),
         });
         let thread = host.thread("watermark");
         match mode {
@@ -134,7 +134,7 @@ impl<M: WatermarkStore> WatermarkUpdater<M> {
             inner.propose_and_wait(place, end).await?;
         } else {
             let apply = Work { kind: "metadata_apply", bytes: 0 };
-            thread.run(apply, || inner.store.set_local(place, end)).await;
+            thread.run_job(apply, || inner.store.set_local(place, end)).await;
         }
         match inner.mode {
             How::Spawned => {
@@ -165,7 +165,7 @@ impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
             raise_watermark(&mut pending.by_partition, place.clone(), end);
             pending.waiters.push(tx);
         }
-        self.pending_changed.notify_one();
+        self.pending_notify.notify_one();
         match rx.await {
             Ok(result) => result.map_err(io::Error::from),
             Err(_) => Err(io::ErrorKind::BrokenPipe.into()),
@@ -175,7 +175,7 @@ impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
     /// Proposes pending updates, one proposal at a time.
     async fn propose_continuously(self: Arc<Self>) {
         loop {
-            self.pending_changed.notified().await;
+            self.pending_notify.notified().await;
             let PendingWatermarks { by_partition, waiters } =
                 std::mem::take(&mut *self.pending.lock());
             if waiters.is_empty() {
@@ -216,21 +216,21 @@ impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
                 let started_at = self.host.now();
                 let held = async {
                     let _held = self.proposal_lock.lock().await;
-                    task_thread.run(Work { kind: "metadata_propose", bytes: 0 }, || ()).await;
+                    task_thread.run_job(Work { kind: "metadata_propose", bytes: 0 }, || ()).await;
                 };
-                task_thread.block(held).await;
+                task_thread.block_on(held).await;
                 self.emit_updated(place.clone(), end, started_at);
                 // A failed proposal is ignored.
                 let _ = self.store.propose(vec![(place, end)]).await;
                 self.adjust_task_count(-1);
             })
         };
-        drop(thread.run(start, spawn).await);
+        drop(thread.run_job(start, spawn).await);
     }
 
     /// Adjusts the number of proposal tasks by `delta` and updates their memory reservation.
     fn adjust_task_count(&self, delta: i64) {
-        let mut proposal_tasks = self.proposal_tasks.lock();
+        let mut proposal_tasks = self.proposal_task_usage.lock();
         proposal_tasks.task_count = proposal_tasks.task_count.saturating_add_signed(delta);
         let bytes = proposal_tasks.task_count * PROPOSAL_TASK_BYTES;
         // The task runs even if the reservation fails, because memory is not checked before

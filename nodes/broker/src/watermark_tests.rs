@@ -10,8 +10,8 @@ use crate::config::settings_with;
 
 #[derive(Default)]
 struct RecordedStoreCalls {
-    set_local_calls: Vec<(PartitionId, i64)>,
-    propose_calls: Vec<Vec<(PartitionId, i64)>>,
+    set_local_args: Vec<(PartitionId, i64)>,
+    propose_args: Vec<Vec<(PartitionId, i64)>>,
 }
 
 /// A mock metadata store. Each proposal waits for a permit, and the next `rejections_left` proposals
@@ -25,11 +25,11 @@ struct MockWatermarkStore {
 
 impl WatermarkStore for MockWatermarkStore {
     fn set_local(&self, place: &PartitionId, end: i64) {
-        self.calls.lock().set_local_calls.push((place.clone(), end));
+        self.calls.lock().set_local_args.push((place.clone(), end));
     }
 
     async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
-        self.calls.lock().propose_calls.push(ends);
+        self.calls.lock().propose_args.push(ends);
         self.proposal_permits.acquire().await.expect("the semaphore is open").forget();
         let mut rejections = self.rejections_left.lock();
         if *rejections > 0 {
@@ -43,7 +43,7 @@ impl WatermarkStore for MockWatermarkStore {
 struct WatermarkFixture {
     machine: Machine,
     store: MockWatermarkStore,
-    watermarks: WatermarkUpdater<MockWatermarkStore>,
+    updater: WatermarkUpdater<MockWatermarkStore>,
 }
 
 impl WatermarkFixture {
@@ -56,14 +56,14 @@ impl WatermarkFixture {
             proposal_permits,
             rejections_left: Arc::default(),
         };
-        let watermarks = WatermarkUpdater::start(&machine.host(), &own, store.clone());
-        WatermarkFixture { machine, store, watermarks }
+        let updater = WatermarkUpdater::start(&machine.host(), &own, store.clone());
+        WatermarkFixture { machine, store, updater }
     }
 
     /// Updates the high watermark on the worker thread. The returned receiver yields the result.
     fn update(&self, place: &PartitionId, end: i64) -> oneshot::Receiver<io::Result<()>> {
         let (tx, rx) = oneshot::channel();
-        let watermarks = self.watermarks.clone();
+        let watermarks = self.updater.clone();
         let place = place.clone();
         let thread = self.machine.host().thread("worker");
         let task_thread = thread.clone();
@@ -84,7 +84,7 @@ impl WatermarkFixture {
     }
 
     fn proposals(&self) -> Vec<Vec<(PartitionId, i64)>> {
-        self.store.calls.lock().propose_calls.clone()
+        self.store.calls.lock().propose_args.clone()
     }
 }
 
@@ -96,14 +96,14 @@ fn test_partition_id(partition: u32) -> PartitionId {
 fn none_mode_sends_no_update() {
     let bench = WatermarkFixture::new(&[("watermark_update", "none")]);
     bench.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
-    assert!(bench.proposals().is_empty() && bench.store.calls.lock().set_local_calls.is_empty());
+    assert!(bench.proposals().is_empty() && bench.store.calls.lock().set_local_args.is_empty());
 }
 
 #[test]
 fn direct_mode_updates_memory_and_never_proposes() {
     let bench = WatermarkFixture::new(&[("watermark_update", "direct")]);
     bench.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
-    assert_eq!(bench.store.calls.lock().set_local_calls, [(test_partition_id(0), 5)]);
+    assert_eq!(bench.store.calls.lock().set_local_args, [(test_partition_id(0), 5)]);
     assert!(bench.proposals().is_empty());
 }
 
@@ -111,7 +111,7 @@ fn direct_mode_updates_memory_and_never_proposes() {
 fn logged_mode_waits_for_commit_and_batches_pending_updates() {
     let bench = WatermarkFixture::new(&[("watermark_update", "logged")]);
     let mut first = bench.update(&test_partition_id(0), 1);
-    bench.wait_until("the first proposal", |calls| calls.propose_calls.len() == 1);
+    bench.wait_until("the first proposal", |calls| calls.propose_args.len() == 1);
     let rest: Vec<_> =
         (2..=9).map(|end| bench.update(&test_partition_id(end as u32 % 2), end)).collect();
     // The worker is a single thread, so all updates are pending once this marker task has run.
@@ -148,9 +148,9 @@ fn spawned_mode_proposes_each_batch_without_waiting() {
         bench.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
     }
     // No proposal is committed yet, and each has a task that holds memory.
-    bench.wait_until("all proposals", |calls| calls.propose_calls.len() == 20);
+    bench.wait_until("all proposals", |calls| calls.propose_args.len() == 20);
     assert_eq!(bench.machine.host().memory().used(), 20 * PROPOSAL_TASK_BYTES);
-    assert_eq!(bench.store.calls.lock().set_local_calls.len(), 20);
+    assert_eq!(bench.store.calls.lock().set_local_args.len(), 20);
     bench.store.proposal_permits.add_permits(20);
     bench.wait_until("finished tasks to release their memory", |_| {
         bench.machine.host().memory().used() == 0
@@ -167,9 +167,9 @@ fn background_mode_proposes_the_latest_value_and_retries() {
     for end in 1..=20 {
         bench.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
     }
-    bench.wait_until("a proposal", |calls| !calls.propose_calls.is_empty());
+    bench.wait_until("a proposal", |calls| !calls.propose_args.is_empty());
     bench.store.proposal_permits.add_permits(10);
-    bench.wait_until("a retry after the rejection", |calls| calls.propose_calls.len() >= 2);
+    bench.wait_until("a retry after the rejection", |calls| calls.propose_args.len() >= 2);
     let first = bench.proposals()[0].clone();
     let last = bench.proposals().pop().unwrap();
     assert!(first.len() == 1 && first[0].1 <= 20, "{first:?}");

@@ -87,7 +87,7 @@ pub(crate) struct UnsupportedVersionRequest {
     /// The correlation id, which the response echoes.
     pub(crate) correlation_id: i32,
     /// The bytes after the correlation id.
-    unparsed_bytes: Chunks,
+    unparsed_chunks: Chunks,
 }
 
 macro_rules! kinds {
@@ -127,12 +127,12 @@ pub(crate) fn parse_request(
     };
     if !(api.served_versions.0..=api.served_versions.1).contains(&version) {
         let api_key = api.key;
-        let unparsed_bytes = unread_bytes(&frame, &reader);
+        let unparsed_chunks = unread_chunks(&frame, &reader);
         return Err(RequestParseError::UnsupportedVersion(UnsupportedVersionRequest {
             api_key,
             version,
             correlation_id,
-            unparsed_bytes,
+            unparsed_chunks,
         }));
     }
     let client = reader.read_nullable_string().map_err(RequestParseError::InvalidFrame)?;
@@ -148,14 +148,14 @@ pub(crate) fn parse_request(
         ApiKey::Produce => {
             zero_copy::decode_produce(&frame, reader, version).ok().map(RequestKind::Produce)
         }
-        key => decode_request(key, &mut unread_bytes(&frame, &reader).to_bytes(), version),
+        key => decode_request(key, &mut unread_chunks(&frame, &reader).to_bytes(), version),
     };
     let body = body.ok_or(RequestParseError::InvalidFrame("failed to decode the request"))?;
     Ok(DecodedRequest { api_key: api.key, version, correlation_id, body, client_id })
 }
 
 /// Returns the unread part of `frame`.
-fn unread_bytes(frame: &Chunks, reader: &WireReader<'_>) -> Chunks {
+fn unread_chunks(frame: &Chunks, reader: &WireReader<'_>) -> Chunks {
     let left = reader.remaining_bytes() as u64;
     frame.slice(frame.len() - left, left)
 }
@@ -196,7 +196,7 @@ pub(crate) trait DecodeResponse: Sized {
 
 impl<R: Decodable> DecodeResponse for R {
     fn read(frame: &Chunks, body: WireReader<'_>, version: i16) -> Result<R, ParseError> {
-        let mut bytes = unread_bytes(frame, &body).to_bytes();
+        let mut bytes = unread_chunks(frame, &body).to_bytes();
         R::decode(&mut bytes, version).map_err(|_| "failed to decode the response")
     }
 }

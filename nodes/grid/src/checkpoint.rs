@@ -92,7 +92,7 @@ pub(crate) struct Checkpointer {
     /// The directories of the Raft logs to fsync before pages are written.
     log_dirs: Vec<Host>,
     unmerged_deltas: Mutex<VecDeque<DeltaFile>>,
-    deltas_added: Notify,
+    new_delta_notify: Notify,
 }
 
 impl Checkpointer {
@@ -112,7 +112,7 @@ impl Checkpointer {
             interval,
             log_dirs,
             unmerged_deltas,
-            deltas_added: arrived,
+            new_delta_notify: arrived,
         })
     }
 
@@ -151,7 +151,7 @@ impl Checkpointer {
         let needed = async {
             // The notification may be stale: a checkpoint that began since may have handled it.
             while !self.memory.needs_checkpoint() {
-                self.memory.checkpoint_needed.notified().await;
+                self.memory.checkpoint_due_notify.notified().await;
             }
         };
         let mut needed = pin!(needed);
@@ -177,7 +177,7 @@ impl Checkpointer {
         let pages = files.iter().map(Vec::len).sum::<usize>() as u64;
         let capacity = memory.capacity_pages.into();
         host.emit(GridEvent::CheckpointStarted { pages, memory: capacity, reason });
-        thread.run(Work { kind: "checkpoint_sort", bytes: pages * PAGE_BYTES }, || ()).await;
+        thread.run_job(Work { kind: "checkpoint_sort", bytes: pages * PAGE_BYTES }, || ()).await;
         let mark_ns = since(began);
         let marked = clock.now();
         self.fsync_raft_logs().await?;
@@ -195,7 +195,7 @@ impl Checkpointer {
             GridEvent::CheckpointFinished { pages, mark_ns, log_ns, write_ns, sync_ns, total_ns };
         host.emit(done);
         self.unmerged_deltas.lock().extend(deltas);
-        self.deltas_added.notify_waiters();
+        self.new_delta_notify.notify_waiters();
         Ok(())
     }
 
@@ -260,7 +260,7 @@ impl Checkpointer {
                 let mut page_numbers = Vec::with_capacity(left.len());
                 while !left.is_empty() {
                     let chunk = memory.take_pages_to_write(file_index, &mut left, PAGES_PER_WRITE);
-                    let contents = memory.checkpoint_bytes(file_index, &chunk);
+                    let contents = memory.checkpoint_page_images(file_index, &chunk);
                     memory
                         .retry_while_disk_full(|| {
                             delta.append(CHECKPOINT_IO_CLASS, contents.clone())
@@ -313,7 +313,7 @@ impl Checkpointer {
     async fn run_compactor(&self) {
         let clock = self.memory.host.clock();
         loop {
-            let arrived = self.deltas_added.notified();
+            let arrived = self.new_delta_notify.notified();
             let lags = self.unmerged_deltas.lock().len()
                 > MAX_DELTA_BACKLOG * self.memory.partitions.len();
             if self.memory.is_checkpointing() && !lags {

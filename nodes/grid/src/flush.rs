@@ -54,15 +54,15 @@ impl LogBuffer {
         let thread = self.host.thread("log_flush");
         let sorting = thread.clone();
         drop(thread.spawn("grid_log_flush", async move {
-            sorting.run(Work { kind: "log_flush", bytes: buffered }, || ()).await;
+            sorting.run_job(Work { kind: "log_flush", bytes: buffered }, || ()).await;
             // Errors are ignored because nothing depends on this file.
-            if this.write_flush_file(buffered).await.is_ok() {
+            if this.write_sorted_file(buffered).await.is_ok() {
                 this.host.emit(GridEvent::LogFlushed { bytes: buffered });
             }
         }));
     }
 
-    async fn write_flush_file(&self, buffered: u64) -> io::Result<()> {
+    async fn write_sorted_file(&self, buffered: u64) -> io::Result<()> {
         let number = self.flush_count.fetch_add(1, Ordering::Relaxed);
         let disk = self.host.disk();
         let file = disk.open(&format!("sorted/{number:06}"), OpenMode::Fresh).await?;

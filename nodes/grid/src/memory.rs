@@ -75,11 +75,11 @@ pub(crate) struct PageMemory {
     state: Mutex<PageMemoryState>,
     checkpoint_lock: RwLock<()>,
     /// Notified when a checkpoint makes room for more dirty pages.
-    space_available: Notify,
+    space_notify: Notify,
     /// Notified when the dirty page count requires a checkpoint.
-    pub(crate) checkpoint_needed: Notify,
+    pub(crate) checkpoint_due_notify: Notify,
     /// Notified when throttled writers can resume.
-    unthrottled: Notify,
+    unthrottle_notify: Notify,
     /// The host memory reserved for pages, the checkpoint buffer and the log buffer.
     _reservations: [Reservation; 3],
 }
@@ -127,9 +127,9 @@ impl PageMemory {
             dirty_hard_limit: (u64::from(capacity_pages) * limit / 1_000) as u32,
             state: Mutex::new(inner),
             checkpoint_lock: RwLock::new(()),
-            space_available: Notify::new(),
-            checkpoint_needed: Notify::new(),
-            unthrottled: Notify::new(),
+            space_notify: Notify::new(),
+            checkpoint_due_notify: Notify::new(),
+            unthrottle_notify: Notify::new(),
             _reservations: claims,
         }))
     }
@@ -169,14 +169,14 @@ impl PageMemory {
         let mut step = 0;
         while step < steps {
             let guard = self.checkpoint_lock.read().await;
-            let room = self.space_available.notified();
+            let room = self.space_notify.notified();
             if self.must_block_writers(&self.state.lock()) {
                 drop(guard);
-                self.checkpoint_needed.notify_one();
+                self.checkpoint_due_notify.notify_one();
                 room.await;
                 continue;
             }
-            let effects = thread.run(work, || {
+            let effects = thread.run_job(work, || {
                 let mut inner = self.state.lock();
                 let mut effects = PageEffects::default();
                 while step < steps && !self.must_block_writers(&inner) {
@@ -211,8 +211,8 @@ impl PageMemory {
     }
 
     /// Returns the bytes that a checkpoint writes for `pages`.
-    pub(crate) fn checkpoint_bytes(&self, file: usize, pages: &[u32]) -> Chunks {
-        self.state.lock().cache.contents(file).checkpoint_bytes(pages)
+    pub(crate) fn checkpoint_page_images(&self, file: usize, pages: &[u32]) -> Chunks {
+        self.state.lock().cache.contents(file).checkpoint_page_images(pages)
     }
 
     /// Verifies the checksums of pages read from disk and counts the failures.
@@ -223,7 +223,7 @@ impl PageMemory {
 
     /// Returns the mismatches that `job` finds in a file's pages, plus the corrupt pages read from
     /// disk.
-    pub(crate) fn count_mismatches(
+    pub(crate) fn count_content_errors(
         &self,
         file: usize,
         job: impl FnOnce(&PageContents) -> u64,
@@ -236,12 +236,12 @@ impl PageMemory {
     /// throttled.
     async fn do_io_and_throttle(&self, file: usize, effects: &PageEffects) -> io::Result<()> {
         // Subscribe first, so that a notification during the I/O is not missed.
-        let unthrottled = self.unthrottled.notified();
+        let unthrottled = self.unthrottle_notify.notified();
         let wait = self.record_effects(effects);
         for (file, page) in &effects.write_backs {
             let file = *file as usize;
             let at = u64::from(*page) * PAGE_BYTES;
-            let contents = self.checkpoint_bytes(file, &[*page]);
+            let contents = self.checkpoint_page_images(file, &[*page]);
             match self.files[file].write_at(IoClass("replace"), vec![(at, contents)]).await {
                 // A full disk is ignored: the checkpoint also writes this page, and waits for
                 // space.
@@ -272,7 +272,7 @@ impl PageMemory {
         }
         let dirty_pages = inner.cache.dirty_count();
         if dirty_pages >= self.dirty_soft_limit() && inner.running_checkpoint.is_none() {
-            self.checkpoint_needed.notify_one();
+            self.checkpoint_due_notify.notify_one();
         }
         let state = MemoryUsage {
             dirty_pages,
@@ -318,7 +318,7 @@ impl PageMemory {
         let count = pages.iter().map(|file| file.len() as u32).sum();
         inner.running_checkpoint = Some(inner.throttle.begin_checkpoint(began, count, ratio));
         if !self.host.is_bug_enabled(InjectedBug("room_untold")) {
-            self.space_available.notify_waiters();
+            self.space_notify.notify_waiters();
         }
         pages
     }
@@ -349,10 +349,10 @@ impl PageMemory {
         if was_nearly_full
             && !is_buffer_nearly_full(inner.cache.copied_count(), self.checkpoint_buffer_pages)
         {
-            self.unthrottled.notify_waiters();
+            self.unthrottle_notify.notify_waiters();
         }
         if full && !self.must_block_writers(&inner) {
-            self.space_available.notify_waiters();
+            self.space_notify.notify_waiters();
         }
         if let Some(running) = &mut inner.running_checkpoint {
             running.written_pages += pages.len() as u32;
@@ -371,7 +371,7 @@ impl PageMemory {
         let mut inner = self.state.lock();
         let pages = inner.running_checkpoint.take().map_or(0, |running| running.total_pages);
         inner.throttle.record_checkpoint(pages, writing, syncing);
-        self.unthrottled.notify_waiters();
+        self.unthrottle_notify.notify_waiters();
     }
 
     /// Whether the dirty page count requires a checkpoint.

@@ -23,8 +23,8 @@ use crate::lease::Leases;
 pub(crate) struct LocalLeases {
     value: Mutex<(Bytes, Arc<Leases>)>,
     /// When the value last changed on this node, in nanoseconds.
-    changed_at_ns: AtomicU64,
-    pub(crate) changed: Notify,
+    last_change_ns: AtomicU64,
+    pub(crate) change_notify: Notify,
 }
 
 impl LocalLeases {
@@ -34,8 +34,8 @@ impl LocalLeases {
     }
 
     /// When the value last changed on this node.
-    pub(crate) fn changed_at(&self) -> Mono {
-        Mono(self.changed_at_ns.load(Ordering::Relaxed))
+    pub(crate) fn last_change_time(&self) -> Mono {
+        Mono(self.last_change_ns.load(Ordering::Relaxed))
     }
 }
 
@@ -85,8 +85,8 @@ impl Metastorage {
         }
         *known = (new.clone(), Arc::new(Leases::decode(&new)));
         drop(known);
-        self.leases.changed_at_ns.store((self.clock)().0, Ordering::Relaxed);
-        self.leases.changed.notify_waiters();
+        self.leases.last_change_ns.store((self.clock)().0, Ordering::Relaxed);
+        self.leases.change_notify.notify_waiters();
         true
     }
 }
@@ -144,6 +144,6 @@ mod tests {
         assert!(try_swap(3, b"one", b""));
         assert!(!try_swap(2, b"", b"two"), "a retry gets the original result");
         assert!(try_swap(4, b"", b"three"));
-        assert_eq!((&known.get().0[..], known.changed_at()), (&b"three"[..], Mono(5)));
+        assert_eq!((&known.get().0[..], known.last_change_time()), (&b"three"[..], Mono(5)));
     }
 }

@@ -312,7 +312,7 @@ impl GridNode {
     async fn watch_leases(self: Arc<Self>) {
         let mut announced_tokens = BTreeMap::new();
         loop {
-            let changed = self.leases.changed.notified();
+            let changed = self.leases.change_notify.notified();
             let clock = self.host.clock();
             let wall = clock.wall();
             let now = clock.now();
@@ -463,7 +463,7 @@ impl GridNode {
         let bytes = u64::from(rows.count()) * rows::ROW_BYTES;
         self.announce_lease(replica, lease_token).await?;
         let thread = &self.request_threads[placement::stripe_of_partition(number)];
-        thread.run(Work { kind: "row_lock", bytes }, || ()).await;
+        thread.run_job(Work { kind: "row_lock", bytes }, || ()).await;
         let current = self.valid_lease(number).map_or(0, |lease| lease.token);
         if current != lease_token {
             return Ok(self.reject_stale_lease(number, lease_token, current));
@@ -544,10 +544,10 @@ impl GridNode {
     /// Scans the local replica of a partition and emits the number of mismatches.
     async fn verify_replica(&self, replica: &PartitionReplica) {
         let partition = replica.partition.number;
-        let mismatches = replica.partition.count_mismatches();
+        let mismatches = replica.partition.count_content_errors();
         let rows = replica.partition.lock_table().row_count();
         let work = Work { kind: "row_scan", bytes: rows * rows::ROW_BYTES };
-        self.request_threads[placement::stripe_of_partition(partition)].run(work, || ()).await;
+        self.request_threads[placement::stripe_of_partition(partition)].run_job(work, || ()).await;
         self.host.emit(GridEvent::Scanned { partition, rows, mismatches });
     }
 

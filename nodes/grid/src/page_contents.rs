@@ -120,7 +120,7 @@ impl PageContents {
     }
 
     /// Returns up to 64 pages as they were when the checkpoint began, with checksums.
-    pub(crate) fn checkpoint_bytes(&self, pages: &[u32]) -> Chunks {
+    pub(crate) fn checkpoint_page_images(&self, pages: &[u32]) -> Chunks {
         if !self.is_materialised() {
             return zero_pages(pages.len());
         }
@@ -172,12 +172,12 @@ mod tests {
     fn checkpoint_writes_pages_as_they_were_at_its_start() {
         let mut contents = PageContents::default();
         contents.append(0, b"one");
-        let before = contents.checkpoint_bytes(&[0]);
+        let before = contents.checkpoint_page_images(&[0]);
         contents.save_copy(0);
         contents.append(0, b"two");
-        assert_eq!(contents.checkpoint_bytes(&[0]).to_bytes(), before.to_bytes());
+        assert_eq!(contents.checkpoint_page_images(&[0]).to_bytes(), before.to_bytes());
         contents.drop_copy(0);
-        let after = contents.checkpoint_bytes(&[0]);
+        let after = contents.checkpoint_page_images(&[0]);
         assert!(after.to_bytes().starts_with(b"onetwo") && after.len() == PAGE_BYTES);
         assert_eq!(contents.count_corrupt(&after), 0);
         let mut bytes = after.to_bytes().to_vec();

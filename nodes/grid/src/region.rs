@@ -228,7 +228,7 @@ mod tests {
         assert_eq!((region.copied_count(), region.dirty_count()), (0, 1));
     }
 
-    fn page_count(region: &PageCache, file: usize) -> u32 {
+    fn file_page_count(region: &PageCache, file: usize) -> u32 {
         region.page_flags[file].len() as u32
     }
 
@@ -245,14 +245,14 @@ mod tests {
                 let full = region.dirty_count() >= 17;
                 match op {
                     0 if !full => drop(region.allocate_page(file, &mut effects)),
-                    1 if !full && page_count(&region, file) > 0 => {
-                        let page = n % page_count(&region, file);
+                    1 if !full && file_page_count(&region, file) > 0 => {
+                        let page = n % file_page_count(&region, file);
                         let was_loaded = region.page_flags[file][page as usize] & PAGE_LOADED != 0;
                         region.mark_dirty(file, page, &mut effects);
                         prop_assert_eq!(effects.pages_to_read, u32::from(!was_loaded));
                     }
-                    2 if page_count(&region, file) > 0 => {
-                        region.touch_page(file, n % page_count(&region, file), &mut effects);
+                    2 if file_page_count(&region, file) > 0 => {
+                        region.touch_page(file, n % file_page_count(&region, file), &mut effects);
                     }
                     _ => {
                         for (file, pages) in in_checkpoint.iter().enumerate() {

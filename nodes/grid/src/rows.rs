@@ -119,7 +119,7 @@ pub struct Rows {
     last_row: u64,
     count: u32,
     /// The distances from each row to the next, as varints.
-    varint_deltas: Bytes,
+    encoded_row_gaps: Bytes,
 }
 
 impl Rows {
@@ -129,14 +129,20 @@ impl Rows {
     }
 
     /// The range from the first row number to the last.
-    pub fn span(&self) -> RangeInclusive<u64> {
+    pub fn row_range(&self) -> RangeInclusive<u64> {
         self.first_row..=self.last_row
+    }
+
+    /// The released name of [`Self::row_range`].
+    #[doc(hidden)]
+    pub fn span(&self) -> RangeInclusive<u64> {
+        self.row_range()
     }
 
     /// Iterates over the row numbers in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
         let mut row = self.first_row;
-        let mut steps = self.varint_deltas.as_ref();
+        let mut steps = self.encoded_row_gaps.as_ref();
         std::iter::once(row).chain(std::iter::from_fn(move || {
             row += read_varint(&mut steps)?;
             Some(row)
@@ -211,8 +217,8 @@ impl Rows {
         out.put_u64_le(self.first_row);
         out.put_u64_le(self.last_row);
         out.put_u32_le(self.count);
-        out.put_u32_le(self.varint_deltas.len() as u32);
-        out.put_slice(&self.varint_deltas);
+        out.put_u32_le(self.encoded_row_gaps.len() as u32);
+        out.put_slice(&self.encoded_row_gaps);
     }
 
     /// Decodes a batch that spans from offset `at` to the end of `message`, without copying.
@@ -231,14 +237,14 @@ impl Rows {
             first_row,
             last_row,
             count,
-            varint_deltas: message.slice(message.len() - rest..),
+            encoded_row_gaps: message.slice(message.len() - rest..),
         };
         rows.is_valid().then_some(rows)
     }
 
     fn is_valid(&self) -> bool {
         let mut row = self.first_row;
-        let mut steps = self.varint_deltas.as_ref();
+        let mut steps = self.encoded_row_gaps.as_ref();
         let mut count = 1u32;
         while !steps.is_empty() {
             let Some(next) = read_varint(&mut steps).and_then(|step| row.checked_add(step)) else {
@@ -273,7 +279,7 @@ pub struct RowsBuilder {
     first_row: u64,
     last_row: u64,
     count: u32,
-    varint_deltas: Vec<u8>,
+    encoded_row_gaps: Vec<u8>,
 }
 
 impl RowsBuilder {
@@ -284,10 +290,10 @@ impl RowsBuilder {
         } else {
             let mut step = row - self.last_row;
             while step > 127 {
-                self.varint_deltas.push(step as u8 | 128);
+                self.encoded_row_gaps.push(step as u8 | 128);
                 step >>= 7;
             }
-            self.varint_deltas.push(step as u8);
+            self.encoded_row_gaps.push(step as u8);
         }
         self.last_row = row;
         self.count += 1;
@@ -300,8 +306,9 @@ impl RowsBuilder {
 
     /// Returns the collected rows and resets the builder, or `None` if it is empty.
     pub fn take(&mut self) -> Option<Rows> {
-        let RowsBuilder { first_row, last_row, count, varint_deltas: steps } = std::mem::take(self);
-        (count > 0).then(|| Rows { first_row, last_row, count, varint_deltas: steps.into() })
+        let RowsBuilder { first_row, last_row, count, encoded_row_gaps: steps } =
+            std::mem::take(self);
+        (count > 0).then(|| Rows { first_row, last_row, count, encoded_row_gaps: steps.into() })
     }
 }
 

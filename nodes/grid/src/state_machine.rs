@@ -169,9 +169,9 @@ impl Partition {
     }
 
     /// Counts corrupt rows and missing or extra index entries.
-    pub(crate) fn count_mismatches(&self) -> u64 {
-        self.memory.count_mismatches(self.file_index, |contents| {
-            self.lock_table().count_mismatches(contents)
+    pub(crate) fn count_content_errors(&self) -> u64 {
+        self.memory.count_content_errors(self.file_index, |contents| {
+            self.lock_table().count_content_errors(contents)
         })
     }
 
@@ -198,7 +198,7 @@ impl Partition {
         }
     }
 
-    async fn apply_page_updates(
+    async fn run_deferred_updates(
         self: Arc<Self>,
         jobs: Vec<PageUpdate>,
         bytes: u64,
@@ -257,7 +257,7 @@ impl Partition {
             let place = |at: usize, pages: &mut PageAccessor<'_>| {
                 let mut store = self.lock_table();
                 if at == 0 {
-                    store.prefetch(&chunk, pages);
+                    store.warm_cpu_cache(&chunk, pages);
                 }
                 store.place_row(chunk[at], pages);
             };
@@ -352,7 +352,7 @@ impl StateMachine for PartitionStateMachine {
         let jobs = std::mem::take(&mut self.pending_updates);
         let bytes = std::mem::take(&mut self.pending_command_bytes);
         let partition = self.partition.clone();
-        Some(Box::pin(partition.apply_page_updates(jobs, bytes, self.applied_index)))
+        Some(Box::pin(partition.run_deferred_updates(jobs, bytes, self.applied_index)))
     }
 }
 

@@ -113,10 +113,10 @@ impl HeapPages {
 /// The progress of building an index over existing rows.
 #[derive(Debug)]
 struct IndexBuildProgress {
-    /// The next batch to index. `batch_rows_left` holds the rest of the current batch in reverse
+    /// The next batch to index. `pending_row_numbers` holds the rest of the current batch in reverse
     /// order.
-    next_batch: usize,
-    batch_rows_left: Vec<u64>,
+    next_batch_index: usize,
+    pending_row_numbers: Vec<u64>,
     /// The number of rows indexed so far, out of `total_rows`.
     indexed_rows: u64,
     total_rows: u64,
@@ -164,8 +164,8 @@ impl PartitionTable {
     pub(crate) fn add_rows(&mut self, batch: &Rows, body: &Bytes) -> Option<Rows> {
         let new = self.filter_new_rows(batch)?;
         self.batch_bodies.push(batch.subset_body(&new, body));
-        let first = *new.span().start();
-        let last = *new.span().end();
+        let first = *new.row_range().start();
+        let last = *new.row_range().end();
         self.digest = new.iter().fold(self.digest, |d, row| d.wrapping_add(rows::digest(row)));
         self.row_count += u64::from(new.count());
         self.widest_batch_span = self.widest_batch_span.max(last - first);
@@ -176,13 +176,13 @@ impl PartitionTable {
 
     /// Returns the rows of `batch` that are not stored yet, or `None` if all are.
     fn filter_new_rows(&self, batch: &Rows) -> Option<Rows> {
-        let first = *batch.span().start();
-        let last = *batch.span().end();
+        let first = *batch.row_range().start();
+        let last = *batch.row_range().end();
         let near = self
             .batch_by_first_row
             .range(first.saturating_sub(self.widest_batch_span)..=last)
             .map(|(_, at)| *at);
-        let overlapping = near.filter(|at| *self.batches[*at].span().end() >= first);
+        let overlapping = near.filter(|at| *self.batches[*at].row_range().end() >= first);
         let mut known: Vec<u64> = overlapping.flat_map(|at| self.batches[at].iter()).collect();
         if known.is_empty() {
             return Some(batch.clone());
@@ -196,7 +196,7 @@ impl PartitionTable {
 
     /// Prefetches the pages that `rows` will change. The trees exceed the CPU caches, so placing
     /// rows one by one would serialise the cache misses. These reads overlap them.
-    pub(crate) fn prefetch(&self, rows: &[u64], pages: &PageAccessor<'_>) {
+    pub(crate) fn warm_cpu_cache(&self, rows: &[u64], pages: &PageAccessor<'_>) {
         let per_tree = |tree: &Option<BTreeModel>, key: fn(u64) -> u32| {
             let Some(tree) = tree else { return };
             let dirty =
@@ -252,8 +252,8 @@ impl PartitionTable {
             self.secondary_index =
                 Some(BTreeModel::new(SECONDARY_LEAF_CAPACITY, pages.allocate_page()));
             let building = IndexBuildProgress {
-                next_batch: 0,
-                batch_rows_left: Vec::new(),
+                next_batch_index: 0,
+                pending_row_numbers: Vec::new(),
                 indexed_rows: 0,
                 total_rows: self.heap.entry_count,
             };
@@ -279,12 +279,12 @@ impl PartitionTable {
             return;
         };
         for _ in 0..rows.min(building.total_rows - building.indexed_rows) {
-            if building.batch_rows_left.is_empty() {
-                building.batch_rows_left.extend(self.batches[building.next_batch].iter());
-                building.batch_rows_left.reverse();
-                building.next_batch += 1;
+            if building.pending_row_numbers.is_empty() {
+                building.pending_row_numbers.extend(self.batches[building.next_batch_index].iter());
+                building.pending_row_numbers.reverse();
+                building.next_batch_index += 1;
             }
-            let row = building.batch_rows_left.pop().expect("no batch is empty");
+            let row = building.pending_row_numbers.pop().expect("no batch is empty");
             pages.touch_page(self.heap.page_numbers[self.heap.page_index(building.indexed_rows)]);
             pages.insert_entry(column, rows::indexed_value(row), row);
             building.indexed_rows += 1;
@@ -296,7 +296,7 @@ impl PartitionTable {
 
     /// Counts the rows and index entries that are not on their expected pages. Returns 0 unless
     /// pages are materialised.
-    fn count_misplaced(&self, contents: &PageContents) -> u64 {
+    fn count_all_misplaced(&self, contents: &PageContents) -> u64 {
         if !contents.is_materialised() {
             return 0;
         }
@@ -305,7 +305,7 @@ impl PartitionTable {
             let Some(tree) = tree else { return 0 };
             let entry = |row| (tree.leaf_page_for(key(row)), key(row), row);
             let expected: BTreeSet<(u32, u32, u64)> = rows().map(entry).collect();
-            contents.count_misplaced(tree.leaf_pages(), tree.entry_bytes(), &expected)
+            contents.count_misplaced(tree.leaf_page_numbers(), tree.entry_bytes(), &expected)
         };
         let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
         self.count_misplaced_rows(contents)
@@ -336,7 +336,7 @@ impl PartitionTable {
     }
 
     /// Counts missing or extra entries in all indices, plus corrupt rows.
-    pub(crate) fn count_mismatches(&self, contents: &PageContents) -> u64 {
+    pub(crate) fn count_content_errors(&self, contents: &PageContents) -> u64 {
         let bodies = self.batches.iter().zip(&self.batch_bodies);
         let corrupt: u64 = bodies.map(|(rows, body)| rows.count_corrupt(body)).sum();
         // Rows that were added but not yet placed have no entries.
@@ -344,16 +344,17 @@ impl PartitionTable {
         let rows = || self.batches.iter().flat_map(Rows::iter).take(placed);
         let keys = self.key_index.as_ref();
         let versions = self.version_tree.as_ref();
-        let keys = keys.map_or(0, |keys| keys.count_mismatches(rows().map(rows::key_hash)));
+        let keys = keys.map_or(0, |keys| keys.count_missing_or_extra(rows().map(rows::key_hash)));
         let versions =
-            versions.map_or(0, |all| all.count_mismatches(rows().map(rows::version_key)));
+            versions.map_or(0, |all| all.count_missing_or_extra(rows().map(rows::version_key)));
         // An index that is still being built cannot be verified.
         let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
         corrupt
-            + self.count_misplaced(contents)
+            + self.count_all_misplaced(contents)
             + keys
             + versions
-            + column.map_or(0, |column| column.count_mismatches(rows().map(rows::indexed_value)))
+            + column
+                .map_or(0, |column| column.count_missing_or_extra(rows().map(rows::indexed_value)))
     }
 }
 
@@ -368,7 +369,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    fn batch_of(rows: impl IntoIterator<Item = u64>) -> Rows {
+    fn test_batch(rows: impl IntoIterator<Item = u64>) -> Rows {
         let mut builder = RowsBuilder::default();
         rows.into_iter().for_each(|row| builder.push(row));
         builder.take().expect("the batch is not empty")
@@ -405,10 +406,15 @@ mod tests {
             if indexed {
                 with_pages(&mut region, ApplyMode::New, |pages| store.create_index(pages));
             }
-            add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of(0..160_000));
+            add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch(0..160_000));
             region.begin_checkpoint();
-            add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of(160_000..170_000))
-                .pages_dirtied
+            add_and_place_rows(
+                &mut store,
+                &mut region,
+                ApplyMode::New,
+                test_batch(160_000..170_000),
+            )
+            .pages_dirtied
         };
         // Expect 715 table pages, plus all 512 leaves of both the version and the key tree. Random
         // keys fill all leaves at about the same rate, and these are 80% full, as are the secondary
@@ -427,16 +433,19 @@ mod tests {
             &mut store,
             &mut region,
             ApplyMode::New,
-            batch_of((0..9_000).step_by(3)),
+            test_batch((0..9_000).step_by(3)),
         );
         with_pages(&mut region, ApplyMode::New, |pages| {
             store.create_index(pages);
             store.index_next_rows(2_000, pages);
         });
         assert_eq!(store.unindexed_rows(), 1_000);
-        add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of([1, 4, 10_000]));
+        add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch([1, 4, 10_000]));
         with_pages(&mut region, ApplyMode::New, |pages| store.index_next_rows(2_000, pages));
-        assert_eq!((store.unindexed_rows(), store.count_mismatches(region.contents(0))), (0, 0));
+        assert_eq!(
+            (store.unindexed_rows(), store.count_content_errors(region.contents(0))),
+            (0, 0)
+        );
         assert_eq!(store.secondary_index.as_ref().map(BTreeModel::entry_count), Some(3_003));
     }
 
@@ -444,10 +453,10 @@ mod tests {
     fn pages_from_before_the_boot_are_neither_dirty_nor_loaded() {
         let mut store = PartitionTable::default();
         let mut region = PageCache::new(10_000, 1);
-        add_and_place_rows(&mut store, &mut region, ApplyMode::Replay, batch_of(0..10_000));
+        add_and_place_rows(&mut store, &mut region, ApplyMode::Replay, test_batch(0..10_000));
         assert_eq!(region.dirty_count(), 0);
         let effects =
-            add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of([20_000]));
+            add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch([20_000]));
         assert_eq!((effects.pages_to_read, effects.pages_dirtied), (3, 3));
     }
 
@@ -459,7 +468,7 @@ mod tests {
         let mut region = PageCache::new(10_000, 1);
         let mut before = 0;
         for (first, size, expected) in [(0, 1_100, 8), (1_000, 64, 1), (2_000, 16_000, 100)] {
-            let rows = batch_of(first..first + 100);
+            let rows = test_batch(first..first + 100);
             let new = store.add_rows(&rows, &rows.materialise_sized(size)).expect("new rows");
             with_pages(&mut region, ApplyMode::New, |pages| {
                 new.iter().for_each(|row| store.place_row(row, pages))
@@ -468,7 +477,7 @@ mod tests {
             assert!((expected - 1..=expected).contains(&grown), "{grown} pages for {size} bytes");
             before = store.heap.page_numbers.len();
         }
-        assert_eq!(store.count_mismatches(region.contents(0)), 0);
+        assert_eq!(store.count_content_errors(region.contents(0)), 0);
     }
 
     proptest! {
@@ -482,16 +491,16 @@ mod tests {
             let mut all = BTreeSet::new();
             for rows in batches {
                 all.extend(rows.iter().copied());
-                add_and_place_rows(&mut store, &mut region, ApplyMode::New, batch_of(rows));
+                add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch(rows));
                 prop_assert_eq!(store.row_count(), all.len() as u64);
             }
             let stored: Vec<u64> = store.batches().iter().flat_map(Rows::iter).collect();
             prop_assert_eq!(stored.len(), all.len());
             prop_assert_eq!(stored.into_iter().collect::<BTreeSet<_>>(), all);
-            prop_assert_eq!(store.count_mismatches(region.contents(0)), 0);
+            prop_assert_eq!(store.count_content_errors(region.contents(0)), 0);
             // Add a spurious entry to the first page after the table's.
             region.contents_mut(0).append_index_entry(1, 40, 7, 7);
-            prop_assert_eq!(store.count_mismatches(region.contents(0)), 1);
+            prop_assert_eq!(store.count_content_errors(region.contents(0)), 1);
         }
     }
 }

@@ -47,7 +47,7 @@ pub(crate) struct CheckpointProgress {
     pub(crate) written_pages: u32,
     pub(crate) synced_pages: u32,
     /// The dirty pages allowed at the checkpoint's start, as a fraction of the hard limit.
-    initial_dirty_allowance: f64,
+    initial_allowed_dirty_ratio: f64,
     /// The fraction of a page's progress that counts once it is written but not yet fsynced.
     write_weight: f64,
 }
@@ -56,14 +56,14 @@ impl CheckpointProgress {
     /// Starts tracking a checkpoint of `pages` pages. `ratio` is the fraction of memory that was
     /// dirty.
     pub(crate) fn new(started_at: Mono, pages: u32, ratio: f64) -> CheckpointProgress {
-        let initial_dirty_allowance = ratio.max(0.5);
+        let initial_allowed_dirty_ratio = ratio.max(0.5);
         let write_weight = DEFAULT_WRITE_WEIGHT;
         CheckpointProgress {
             started_at,
             total_pages: pages,
             written_pages: 0,
             synced_pages: 0,
-            initial_dirty_allowance,
+            initial_allowed_dirty_ratio,
             write_weight,
         }
     }
@@ -181,8 +181,8 @@ impl WriteThrottle {
         let dirty = f64::from(state.dirty_pages) / capacity;
         let hard = DIRTY_HARD_LIMIT_PERMILLE as f64 / 1e3;
         let progress = running.weighted_pages_done() / f64::from(running.total_pages.max(1));
-        let allowed = (progress * (1.0 - running.initial_dirty_allowance)
-            + running.initial_dirty_allowance)
+        let allowed = (progress * (1.0 - running.initial_allowed_dirty_ratio)
+            + running.initial_allowed_dirty_ratio)
             * hard;
         if dirty <= allowed {
             return 0.0;

@@ -25,7 +25,7 @@ struct BTreeLeaf {
     bucket_count: u32,
     entry_count: u32,
     /// The page that receives the next entry.
-    insert_page: u32,
+    next_insert_page: u32,
 }
 
 /// The pages that an insert changed.
@@ -63,7 +63,7 @@ impl BTreeModel {
             first_bucket: 0,
             bucket_count: KEY_BUCKET_COUNT as u32,
             entry_count: 0,
-            insert_page: page,
+            next_insert_page: page,
         };
         BTreeModel {
             leaf_capacity,
@@ -79,7 +79,7 @@ impl BTreeModel {
         let at = usize::from(bucket.leaf_index);
         let leaf = &mut self.leaves[at];
         leaf.entry_count += 1;
-        let page = leaf.insert_page;
+        let page = leaf.next_insert_page;
         if leaf.entry_count < self.leaf_capacity
             || !leaf.entry_count.is_multiple_of(self.leaf_capacity)
         {
@@ -87,7 +87,7 @@ impl BTreeModel {
         }
         let sibling = grow();
         if leaf.bucket_count == 1 {
-            leaf.insert_page = sibling;
+            leaf.next_insert_page = sibling;
             return ChangedPages { leaf: page, sibling: None };
         }
         self.split_leaf(at, sibling);
@@ -100,13 +100,13 @@ impl BTreeModel {
     }
 
     /// The pages of all leaves.
-    pub(crate) fn leaf_pages(&self) -> impl Iterator<Item = u32> + '_ {
-        self.leaves.iter().map(|leaf| leaf.insert_page)
+    pub(crate) fn leaf_page_numbers(&self) -> impl Iterator<Item = u32> + '_ {
+        self.leaves.iter().map(|leaf| leaf.next_insert_page)
     }
 
     /// Returns the page that inserting `key` would change.
     pub(crate) fn leaf_page_for(&self, key: u32) -> u32 {
-        self.leaves[usize::from(self.buckets[bucket_of(key)].leaf_index)].insert_page
+        self.leaves[usize::from(self.buckets[bucket_of(key)].leaf_index)].next_insert_page
     }
 
     /// Splits a leaf, moving the upper half of its range to a new leaf on `page`.
@@ -125,7 +125,12 @@ impl BTreeModel {
             bucket.leaf_index = number;
         }
         self.leaves[at].entry_count -= entry_count;
-        self.leaves.push(BTreeLeaf { first_bucket, bucket_count, entry_count, insert_page: page });
+        self.leaves.push(BTreeLeaf {
+            first_bucket,
+            bucket_count,
+            entry_count,
+            next_insert_page: page,
+        });
     }
 
     /// The total number of entries.
@@ -135,7 +140,7 @@ impl BTreeModel {
     }
 
     /// Counts missing or extra entries, given all the expected `keys`.
-    pub(crate) fn count_mismatches(&self, keys: impl Iterator<Item = u32>) -> u64 {
+    pub(crate) fn count_missing_or_extra(&self, keys: impl Iterator<Item = u32>) -> u64 {
         let mut expected = vec![0u16; KEY_BUCKET_COUNT];
         keys.for_each(|key| expected[bucket_of(key)] += 1);
         let differ = |(bucket, b): (&KeyBucket, &u16)| u64::from(bucket.entry_count.abs_diff(*b));
@@ -195,9 +200,9 @@ mod tests {
     #[test]
     fn missing_and_extra_entries_are_counted() {
         let (mut tree, _) = tree_with_rows(1_000);
-        assert_eq!(tree.count_mismatches((0..1_000).map(rows::indexed_value)), 0);
-        assert_eq!(tree.count_mismatches((0..1_001).map(rows::indexed_value)), 1);
+        assert_eq!(tree.count_missing_or_extra((0..1_000).map(rows::indexed_value)), 0);
+        assert_eq!(tree.count_missing_or_extra((0..1_001).map(rows::indexed_value)), 1);
         tree.insert(rows::indexed_value(5_000), || 0);
-        assert_eq!(tree.count_mismatches((0..1_000).map(rows::indexed_value)), 1);
+        assert_eq!(tree.count_missing_or_extra((0..1_000).map(rows::indexed_value)), 1);
     }
 }

@@ -96,7 +96,7 @@ impl LeaseUpdater {
         let took_ns = nanos(took);
         let interval_ns = nanos(self.config.lease_interval);
         let succeeded = outcome.as_ref().is_ok_and(|response| meta::swap_succeeded(response));
-        let known_ns = succeeded.then(|| nanos(self.leases.changed_at().since(began)));
+        let known_ns = succeeded.then(|| nanos(self.leases.last_change_time().since(began)));
         self.host.emit(GridEvent::LeaseAsked { took_ns, known_ns });
         match outcome {
             Ok(_) => {

@@ -220,7 +220,7 @@ mod tests {
     use crate::rows::RowsBuilder;
     use proptest::prelude::*;
 
-    fn sample_rows_from(from: u64) -> Rows {
+    fn test_rows_starting_at(from: u64) -> Rows {
         let mut builder = RowsBuilder::default();
         (from..from + 500).step_by(3).for_each(|row| builder.push(row));
         builder.take().expect("the batch is not empty")
@@ -230,7 +230,7 @@ mod tests {
     fn requests_and_replies_round_trip() {
         let requests = [
             Request::GetPrimaries,
-            Request::Upsert { partition: 3, lease_token: 9, rows: sample_rows_from(7) },
+            Request::Upsert { partition: 3, lease_token: 9, rows: test_rows_starting_at(7) },
             Request::BuildIndex { partition: 4 },
             Request::Scan { partition: 5 },
             Request::Propose { group: 6, command: Bytes::from_static(b"do") },
@@ -247,7 +247,7 @@ mod tests {
             Reply::Done,
             Reply::Primaries(vec![1, 0, 5]),
             Reply::Refused(Refusal::Unknown),
-            Reply::Rows(vec![sample_rows_from(1), sample_rows_from(1_000)]),
+            Reply::Rows(vec![test_rows_starting_at(1), test_rows_starting_at(1_000)]),
             Reply::Applied(Bytes::from_static(b"done")),
             Reply::NotLeader(2),
         ];

@@ -13,7 +13,7 @@ use host::{Chunks, Host, Mutex, Reservation, Thread, Work};
 use raft::eraftpb::{ConfState, Entry};
 use tokio::sync::Notify;
 
-use crate::chain::CRC_PREFIX_LEN;
+use crate::chain::BODY_CRC_LEN;
 use crate::driver::DriverInput;
 use crate::event::RaftEvent;
 use crate::format::unknown_format_error;
@@ -107,14 +107,14 @@ impl StateMachine for Stateless {
 }
 
 /// The callback of a proposal.
-pub(crate) type ProposalReply = Responder<Applied>;
+pub(crate) type ProposalResponder = Responder<Applied>;
 
 /// A proposal that is in the log and is waiting to be applied.
 pub(crate) struct PendingProposal {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) size_bytes: u64,
-    pub(crate) reply: ProposalReply,
+    pub(crate) reply: ProposalResponder,
 }
 
 /// A state machine and the position of the last entry applied to it.
@@ -225,9 +225,9 @@ pub(crate) struct Applier {
     pub(crate) snapshot_jobs: Mailbox<SnapshotJob>,
     pub(crate) driver_inbox: Mailbox<DriverInput>,
     /// Whether a read in any group is waiting for the state machine.
-    pub(crate) readers_waiting: Arc<AtomicBool>,
+    pub(crate) has_waiting_reads: Arc<AtomicBool>,
     /// Notified after each snapshot is written. `None` if entries are applied during snapshots.
-    pub(crate) snapshot_written: Option<Arc<Notify>>,
+    pub(crate) snapshot_written_notify: Option<Arc<Notify>>,
 }
 
 /// Snapshots are due at indices where `index % every == offset`.
@@ -254,7 +254,7 @@ impl Applier {
         let mut reports = Vec::new();
         while self.jobs.recv_all(&mut batch).await {
             for job in batch.drain(..) {
-                if let Some(written) = &self.snapshot_written {
+                if let Some(written) = &self.snapshot_written_notify {
                     self.wait_for_snapshot(job.group(), written, &mut reports).await;
                 }
                 let report = match job {
@@ -301,7 +301,7 @@ impl Applier {
     fn report_to_driver(&self, reports: &mut Vec<DriverInput>) {
         let failed = reports.iter().any(|r| matches!(r, DriverInput::FatalError(_)));
         self.driver_inbox
-            .push_all_wake_if(reports, || failed || self.readers_waiting.load(Ordering::SeqCst));
+            .push_all_wake_if(reports, || failed || self.has_waiting_reads.load(Ordering::SeqCst));
     }
 
     /// Waits while a snapshot of the group is being written, as DotNext's applier does.
@@ -326,14 +326,16 @@ impl Applier {
         (position, conf): (LogPosition, Option<ConfState>),
         waiters: Vec<PendingProposal>,
     ) -> io::Result<()> {
-        self.check_entries_known(group, entries)?;
+        self.check_entry_formats(group, entries)?;
         let mut deferred = Vec::new();
         let (due, settling) =
             self.apply_entries(group, entries, (position, conf), waiters, &mut deferred);
         if let Some(settling) = settling {
             settling.await?;
         }
-        deferred.drain(..).for_each(|(reply, outcome): (ProposalReply, _)| reply.respond(outcome));
+        deferred
+            .drain(..)
+            .for_each(|(reply, outcome): (ProposalResponder, _)| reply.respond(outcome));
         if due {
             let _ = self.snapshot_jobs.push(SnapshotJob::Take { group });
         }
@@ -341,9 +343,9 @@ impl Applier {
     }
 
     /// Fails if any entry is unknown to this version of the program.
-    fn check_entries_known(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
+    fn check_entry_formats(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
         let replica = self.replicas[&group].lock();
-        let is_known = |entry: &&Entry| match entry.context.get(CRC_PREFIX_LEN..) {
+        let is_known = |entry: &&Entry| match entry.context.get(BODY_CRC_LEN..) {
             _ if is_conf_change(entry) => decode_change(entry).is_some(),
             Some(context) => replica.state_machine.knows(context),
             None => true,
@@ -364,7 +366,7 @@ impl Applier {
         entries: &[Entry],
         (position, conf): (LogPosition, Option<ConfState>),
         waiters: Vec<PendingProposal>,
-        deferred: &mut Vec<(ProposalReply, Result<Applied, ProposeError>)>,
+        deferred: &mut Vec<(ProposalResponder, Result<Applied, ProposeError>)>,
     ) -> (bool, Option<StateMachineFuture>) {
         let mut replica = self.replicas[&group].lock();
         assert_eq!(
@@ -375,9 +377,9 @@ impl Applier {
         let settles = replica.state_machine.settles();
         let mut waiters = waiters.into_iter().peekable();
         for entry in entries {
-            let is_command = entry.context.len() >= CRC_PREFIX_LEN && !is_conf_change(entry);
+            let is_command = entry.context.len() >= BODY_CRC_LEN && !is_conf_change(entry);
             let reply = if is_command {
-                let context = entry.context.slice(CRC_PREFIX_LEN..);
+                let context = entry.context.slice(BODY_CRC_LEN..);
                 replica.state_machine.apply(entry.index, entry.term, &context, &entry.data)
             } else {
                 Bytes::new()
@@ -427,13 +429,13 @@ impl Applier {
             let mut replica = replica.lock();
             (replica.conf_state, replica.restore_memory) =
                 (std::mem::take(&mut snapshot.conf), None);
-            replica.snapshot_files = std::mem::take(&mut snapshot.files);
+            replica.snapshot_files = std::mem::take(&mut snapshot.chain_files);
             snapshot.restore(&mut *replica.state_machine)?;
             replica.applied_position = position;
             replica.next_snapshot_index = self.snapshot_schedule.next_after(position.index);
             io::Result::Ok(replica.state_machine.state_hash())
         };
-        let state_hash = self.thread.run(work, restore).await?;
+        let state_hash = self.thread.run_job(work, restore).await?;
         let settling = replica.lock().state_machine.settle();
         if let Some(settling) = settling {
             settling.await?;
@@ -507,8 +509,8 @@ mod tests {
             jobs: Mailbox::new(),
             snapshot_jobs: Mailbox::new(),
             driver_inbox: Mailbox::new(),
-            readers_waiting: Arc::default(),
-            snapshot_written: written,
+            has_waiting_reads: Arc::default(),
+            snapshot_written_notify: written,
         }
     }
 

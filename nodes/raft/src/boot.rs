@@ -16,8 +16,8 @@ use crate::apply::{
     Applier, ReplicaState, SharedReplica, SnapshotSchedule, StateMachine, reserve_restore_memory,
 };
 use crate::config::{
-    CommitNoticeTiming, Config, EmptyDiskVoting, SnapshotBuffering, SnapshotKind, SnapshotPhase,
-    Transport, WalSync,
+    CommitNoticeTiming, Config, EmptyDiskVoting, SnapshotBuffering, SnapshotCoverage,
+    SnapshotStaggering, Transport, WalSync,
 };
 use crate::driver::{Driver, DriverInput, Peer, TickClock};
 use crate::event::RaftEvent;
@@ -91,17 +91,17 @@ pub(crate) async fn recover_driver(
         host.emit(RaftEvent::TailCut { group: 0, segment, offset, bytes });
     }
     check_groups_configured(recovered.logs.keys(), &groups)?;
-    let replicas =
+    let replica_states =
         restore_replicas(host, config, injected_bugs, &recovered.logs, &machines).await?;
-    remove_orphan_snapshots(host, &replicas).await?;
-    let chained = uses_snapshot_chains(config, &replicas);
+    remove_orphan_snapshots(host, &replica_states).await?;
+    let chained = uses_snapshot_chains(config, &replica_states);
     let listener = host.net().listen(&me.peer_addr).await?;
 
     let inbox = Mailbox::new();
     let raft_groups = build_raft_groups(host, config, injected_bugs, me.id, recovered.logs)?;
     let memberships = raft_groups.iter().map(|g| g.membership.clone()).collect();
     let shared = Arc::new(RaftShared::new(inbox.clone(), groups.clone(), memberships));
-    let accept = Arc::new(build_acceptor(host, config, members, (groups, &replicas), &inbox));
+    let accept = Arc::new(build_acceptor(host, config, members, (groups, &replica_states), &inbox));
     let driver = Driver {
         host: host.clone(),
         config: config.clone(),
@@ -121,11 +121,11 @@ pub(crate) async fn recover_driver(
         wal_mailbox: Mailbox::new(),
         apply_mailbox: Mailbox::new(),
         unsent_apply_jobs: Vec::new(),
-        readers_waiting: Arc::default(),
+        has_waiting_reads: Arc::default(),
         snapshot_jobs: Mailbox::new(),
-        replicas,
+        replica_states,
         uses_snapshot_chains: chained,
-        ticks: random_phase_ticks(host, config),
+        tick_clock: new_tick_clock(host, config),
         now: host.now(),
         shutdown_deadline: None,
         shared,
@@ -180,8 +180,8 @@ pub(crate) fn initial_voters(config: &Config, members: &Members) -> io::Result<C
 fn snapshot_schedule(host: &Host, config: &Config) -> SnapshotSchedule {
     let interval_entries = config.snapshot_every;
     let offset = match config.snapshot_phase {
-        SnapshotPhase::Own => host.rng("snapshot_phase", 0).below(interval_entries),
-        SnapshotPhase::Equal => 0,
+        SnapshotStaggering::Own => host.rng("snapshot_phase", 0).below(interval_entries),
+        SnapshotStaggering::Equal => 0,
     };
     SnapshotSchedule { interval_entries, offset }
 }
@@ -204,7 +204,7 @@ fn build_acceptor(
         group_ids,
         checksum_mode: if unchecked { ChecksumMode::Ignore } else { ChecksumMode::Verify },
         config: config.clone(),
-        replicas: replicas.clone(),
+        replica_states: replicas.clone(),
         driver_inbox: inbox.clone(),
         connection_tasks: Mutex::default(),
         current_connection_ids: Mutex::default(),
@@ -238,18 +238,19 @@ fn spawn_tasks(
         &driver.inbox,
     );
     driver.wal_writer_task = Some(wal_thread.spawn("raft_wal", writer.run()));
-    let attempt_finished = Arc::new(Notify::new());
+    let attempt_done_notify = Arc::new(Notify::new());
     let applier = Applier {
         host: host.clone(),
         injected_bugs: driver.injected_bugs,
         thread: apply_thread.clone(),
-        replicas: driver.replicas.clone(),
+        replicas: driver.replica_states.clone(),
         snapshot_schedule: snapshot_schedule(host, config),
         jobs: driver.apply_mailbox.clone(),
         snapshot_jobs: driver.snapshot_jobs.clone(),
         driver_inbox: driver.inbox.clone(),
-        readers_waiting: driver.readers_waiting.clone(),
-        snapshot_written: (!config.apply_during_snapshot).then(|| attempt_finished.clone()),
+        has_waiting_reads: driver.has_waiting_reads.clone(),
+        snapshot_written_notify: (!config.apply_during_snapshot)
+            .then(|| attempt_done_notify.clone()),
     };
     driver.apply_task = Some(apply_thread.spawn("raft_apply", applier.run()));
     let taker = Snapshotter {
@@ -257,11 +258,11 @@ fn spawn_tasks(
         injected_bugs: driver.injected_bugs,
         thread: snapshot_thread.clone(),
         buffers_whole_image: config.snapshot_form == SnapshotBuffering::Whole,
-        incremental: config.snapshot_kind == SnapshotKind::Incremental,
+        incremental: config.snapshot_kind == SnapshotCoverage::Incremental,
         may_have_deltas: driver.uses_snapshot_chains,
-        gc_after_snapshot: config.collect_after_snapshot,
-        attempt_finished,
-        replicas: driver.replicas.clone(),
+        heap_gc_after_snapshot: config.collect_after_snapshot,
+        attempt_done_notify,
+        replica_states: driver.replica_states.clone(),
         jobs: driver.snapshot_jobs.clone(),
         driver_inbox: driver.inbox.clone(),
     };
@@ -281,7 +282,7 @@ fn spawn_tasks(
 }
 
 /// Creates the tick state with a random phase, shared by all groups on the host.
-fn random_phase_ticks(host: &Host, config: &Config) -> TickClock {
+fn new_tick_clock(host: &Host, config: &Config) -> TickClock {
     let tick_ns = host::unit::nanos(config.tick);
     let now = host.now();
     let phase = host.rng("tick_phase", 0).below(tick_ns);
@@ -309,7 +310,7 @@ async fn restore_replicas(
                 SNAPSHOT_BUFFER_BYTES
             };
             let _memory = reserve_restore_memory(host, (group, position.index), bytes)?;
-            snapshot_files.clone_from(&snapshot.files);
+            snapshot_files.clone_from(&snapshot.chain_files);
             snapshot.restore(&mut *machine)?;
             if let Some(settling) = machine.settle() {
                 settling.await?;
@@ -331,7 +332,7 @@ async fn restore_replicas(
 /// configured, or there is one on disk.
 fn uses_snapshot_chains(config: &Config, replicas: &BTreeMap<u32, SharedReplica>) -> bool {
     let several = |replica: &SharedReplica| replica.lock().snapshot_files.len() > 1;
-    config.snapshot_kind == SnapshotKind::Incremental || replicas.values().any(several)
+    config.snapshot_kind == SnapshotCoverage::Incremental || replicas.values().any(several)
 }
 
 /// Removes snapshot files that no snapshot record in the log refers to: incomplete files, and
@@ -468,7 +469,7 @@ fn build_peers(
             link: PeerLink::new(&link_config),
             link_config,
             outbox: Vec::new(),
-            reported_queue_bytes: 0,
+            reported_queue_peak_bytes: 0,
         }
     };
     others.map(peer).collect()

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use raft::eraftpb::Entry;
 
 /// The length of the body CRC that precedes the application's context.
-pub(crate) const CRC_PREFIX_LEN: usize = 4;
+pub(crate) const BODY_CRC_LEN: usize = 4;
 
 /// The hash of an empty log.
 pub const EMPTY_LOG_HASH: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -40,7 +40,7 @@ pub(crate) fn chain_hash_after(before: u64, entry: &Entry) -> u64 {
 /// Returns the body CRC stored in the entry. Raft's internal entries have no context and an empty
 /// body, so theirs is 0.
 pub(crate) fn body_crc(entry: &Entry) -> u32 {
-    match entry.context.get(..CRC_PREFIX_LEN) {
+    match entry.context.get(..BODY_CRC_LEN) {
         Some(crc) => u32::from_le_bytes([crc[0], crc[1], crc[2], crc[3]]),
         None => 0,
     }
@@ -48,7 +48,7 @@ pub(crate) fn body_crc(entry: &Entry) -> u32 {
 
 /// Returns `context` prefixed with the body's CRC, as it is stored in an entry.
 pub(crate) fn prefix_with_crc(context: &[u8], body_crc: u32) -> Bytes {
-    let mut prefixed = BytesMut::with_capacity(CRC_PREFIX_LEN + context.len());
+    let mut prefixed = BytesMut::with_capacity(BODY_CRC_LEN + context.len());
     prefixed.put_u32_le(body_crc);
     prefixed.put_slice(context);
     prefixed.freeze()
@@ -85,7 +85,7 @@ mod tests {
         let context = prefix_with_crc(b"ctx", crc32fast::hash(b"body"));
         let entry = Entry { context, ..Entry::default() };
         assert_eq!(body_crc(&entry), crc32fast::hash(b"body"));
-        assert_eq!(&entry.context[CRC_PREFIX_LEN..], b"ctx");
+        assert_eq!(&entry.context[BODY_CRC_LEN..], b"ctx");
         assert_eq!(body_crc(&Entry::default()), crc32fast::hash(b""));
     }
 }

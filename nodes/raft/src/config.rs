@@ -41,10 +41,10 @@ host::settings! {
     pub enum WalSync { Segment = "segment", Kept = "kept" }
 
     /// When nodes take snapshots.
-    pub enum SnapshotPhase { Own = "own", Equal = "equal" }
+    pub enum SnapshotStaggering { Own = "own", Equal = "equal" }
 
     /// Whether a snapshot contains the full state or only changes.
-    pub enum SnapshotKind { Full = "full", Incremental = "incremental" }
+    pub enum SnapshotCoverage { Full = "full", Incremental = "incremental" }
 
     /// How a snapshot is buffered in memory while it is written or restored.
     pub enum SnapshotBuffering { Streamed = "streamed", Whole = "whole" }
@@ -141,11 +141,11 @@ host::settings! {
         snapshot_every: u64 = "10000", "1..1000000000";
         /// Whether each node takes snapshots at its own random offset (`own`), or all nodes at the
         /// same log indices (`equal`).
-        snapshot_phase: SnapshotPhase = "own";
+        snapshot_phase: SnapshotStaggering = "own";
         /// Whether a snapshot contains the full state (`full`) or the changes since the previous
         /// snapshot (`incremental`). With `incremental`, a full snapshot is taken only when the
         /// accumulated changes are larger than the last full one.
-        snapshot_kind: SnapshotKind = "full";
+        snapshot_kind: SnapshotCoverage = "full";
         /// Whether a snapshot is written through a small buffer (`streamed`), or first serialised
         /// into a single buffer that doubles as it fills (`whole`).
         snapshot_form: SnapshotBuffering = "streamed";
@@ -295,6 +295,10 @@ pub use self::HeartbeatResponseTiming as HeartbeatAnswer;
 pub use self::ReadMode as Reads;
 #[doc(hidden)]
 pub use self::SnapshotBuffering as SnapshotForm;
+#[doc(hidden)]
+pub use self::SnapshotCoverage as SnapshotKind;
+#[doc(hidden)]
+pub use self::SnapshotStaggering as SnapshotPhase;
 #[doc(hidden)]
 pub use self::VoteRequestTiming as VoteRequest;
 

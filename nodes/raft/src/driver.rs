@@ -23,7 +23,7 @@ use host::{Host, Mono, Task, Thread};
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
 
-use crate::apply::{ApplyJob, ProposalReply, SharedReplica};
+use crate::apply::{ApplyJob, ProposalResponder, SharedReplica};
 use crate::config::Config;
 use crate::event::RaftEvent;
 use crate::group::{ChangeResponder, RaftGroup, ReadResponder, TransferResponder, proposal_entry};
@@ -50,7 +50,7 @@ pub(crate) enum DriverInput {
         group: u32,
         context: Bytes,
         data: Bytes,
-        reply: ProposalReply,
+        reply: ProposalResponder,
     },
     ReadBarrier {
         group: u32,
@@ -118,7 +118,7 @@ pub(crate) struct PendingWalWrite {
     pub(crate) seq: u64,
     pub(crate) queued_at: Mono,
     pub(crate) group_index: usize,
-    pub(crate) completion: WalCompletion,
+    pub(crate) on_completion: WalCompletion,
 }
 
 /// The outgoing link to one peer, and the messages for it from this iteration.
@@ -128,7 +128,7 @@ pub(crate) struct Peer {
     pub(crate) link_config: LinkConfig,
     pub(crate) outbox: Vec<GroupMessage>,
     /// The largest queue size reported in a `QueueGrew` event.
-    pub(crate) reported_queue_bytes: u64,
+    pub(crate) reported_queue_peak_bytes: u64,
 }
 
 /// The state of the consensus loop.
@@ -152,12 +152,12 @@ pub(crate) struct Driver {
     pub(crate) apply_mailbox: Mailbox<ApplyJob>,
     pub(crate) unsent_apply_jobs: Vec<ApplyJob>,
     /// Signals to the apply task that a read is waiting for it.
-    pub(crate) readers_waiting: Arc<AtomicBool>,
+    pub(crate) has_waiting_reads: Arc<AtomicBool>,
     pub(crate) snapshot_jobs: Mailbox<SnapshotJob>,
-    pub(crate) replicas: BTreeMap<u32, SharedReplica>,
+    pub(crate) replica_states: BTreeMap<u32, SharedReplica>,
     /// Whether snapshots may depend on earlier ones (incremental snapshots).
     pub(crate) uses_snapshot_chains: bool,
-    pub(crate) ticks: TickClock,
+    pub(crate) tick_clock: TickClock,
     /// The time of this iteration, read after its inputs were dequeued.
     pub(crate) now: Mono,
     /// Set during a graceful shutdown: the deadline after which the loop stops draining.
@@ -179,7 +179,7 @@ impl Driver {
         let mut alarm = self.host.clock().alarm();
         let inbox = self.inbox.clone();
         let outcome = loop {
-            alarm.set(self.ticks.wake_at.min(self.shutdown_deadline.unwrap_or(Mono::NEVER)));
+            alarm.set(self.tick_clock.wake_at.min(self.shutdown_deadline.unwrap_or(Mono::NEVER)));
             std::future::poll_fn(|cx| {
                 let arrived = inbox.poll_recv_all(cx, &mut inputs).is_ready();
                 let expired = !arrived && alarm.poll_wait(cx).is_ready();
@@ -237,7 +237,7 @@ impl Driver {
                         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
                         self.groups[idx].step(&self.host, now, message);
                         if is_snapshot && !self.groups[idx].has_snapshot_to_install() {
-                            self.replicas[&group].lock().restore_memory = None;
+                            self.replica_states[&group].lock().restore_memory = None;
                         }
                         self.mark_group_dirty(idx);
                     }
@@ -248,7 +248,9 @@ impl Driver {
                             reply.respond(Err(ProposeError::Dropped));
                             continue;
                         }
-                        self.groups[idx].new_proposals.push((proposal_entry(context, data), reply));
+                        self.groups[idx]
+                            .unappended_proposals
+                            .push((proposal_entry(context, data), reply));
                         self.mark_group_dirty(idx);
                     }
                 }
@@ -272,7 +274,7 @@ impl Driver {
                 DriverInput::Applied { group, index } => self.on_applied(group, index),
                 DriverInput::SnapshotTaken(taken) => self.on_snapshot_taken(taken),
                 DriverInput::SnapshotFailed { group } => {
-                    self.replicas[&group]
+                    self.replica_states[&group]
                         .lock()
                         .schedule_snapshot_retry(self.config.snapshot_every);
                 }
@@ -352,8 +354,8 @@ impl Driver {
             }
             let id = peer.id;
             let offered = peer.link.send_or_queue(&mut peer.outbox);
-            if offered.queued_bytes > peer.reported_queue_bytes + QUEUE_REPORT_STEP_BYTES {
-                peer.reported_queue_bytes = offered.queued_bytes;
+            if offered.queued_bytes > peer.reported_queue_peak_bytes + QUEUE_REPORT_STEP_BYTES {
+                peer.reported_queue_peak_bytes = offered.queued_bytes;
                 self.host.emit(RaftEvent::QueueGrew {
                     group: 0,
                     to: id,
@@ -370,7 +372,7 @@ impl Driver {
         // Store the flag before the inbox is polled again, so that no report from the apply task is
         // missed.
         let readers_waiting = self.groups.iter().any(RaftGroup::has_confirmed_reads);
-        self.readers_waiting.store(readers_waiting, Ordering::SeqCst);
+        self.has_waiting_reads.store(readers_waiting, Ordering::SeqCst);
         self.apply_mailbox.push_all(&mut self.unsent_apply_jobs);
         self.schedule_wakeup();
     }

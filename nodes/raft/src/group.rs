@@ -29,7 +29,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, StateRole};
 
 use crate::ProposeError;
-use crate::apply::{PendingProposal, ProposalReply};
+use crate::apply::{PendingProposal, ProposalResponder};
 use crate::config::{Config, ReadMode};
 use crate::event::RaftEvent;
 use crate::lease::{LeaderLease, LeasePromise};
@@ -62,12 +62,12 @@ pub(crate) struct RaftGroup {
     pub(crate) raw_node: RawNode<LogStore>,
     last_observed_role: RoleState,
     /// The number of election timeouts sampled so far. `election_timeout_ticks` is the latest, in ticks.
-    timeouts_sampled: u64,
+    timeout_sample_count: u64,
     election_timeout_ticks: usize,
     early_vote_request: EarlyVoteRequest,
     abstention: VoteAbstention,
     /// The term in which this node voted for itself as the sole voter.
-    sole_candidate_term: Option<u64>,
+    sole_voter_candidate_term: Option<u64>,
     /// The latest term known to be durable.
     durable_term: u64,
     /// The time of the last valid message from a leader, or of boot.
@@ -85,11 +85,11 @@ pub(crate) struct RaftGroup {
     /// The commit index has advanced but is not in the WAL yet. The next batch will include it.
     pub(crate) commit_unwritten: bool,
     /// A peer's snapshot is being made durable. The group does not tick meanwhile.
-    pub(crate) installing_snapshot: bool,
+    pub(crate) is_installing_snapshot: bool,
     /// The number of this group's WAL batches that have not completed.
     pub(crate) pending_wal_batches: u64,
     /// The proposals received in this iteration of the loop.
-    pub(crate) new_proposals: Vec<(Entry, ProposalReply)>,
+    pub(crate) unappended_proposals: Vec<(Entry, ProposalResponder)>,
     commit_waiters: VecDeque<PendingProposal>,
     /// Batches of proposals passed to the state machine but not applied yet. `applying_proposal_count` is
     /// the number of proposals in them.
@@ -160,11 +160,11 @@ impl RaftGroup {
             abstention: VoteAbstention::new(config, &raw_node),
             raw_node,
             last_observed_role,
-            timeouts_sampled: 0,
+            timeout_sample_count: 0,
             election_timeout_ticks: 0,
             durable_term: 0,
             early_vote_request: EarlyVoteRequest::default(),
-            sole_candidate_term: None,
+            sole_voter_candidate_term: None,
             last_leader_contact: now,
             last_led_at: now,
             reported_self_vote_term: 0,
@@ -172,9 +172,9 @@ impl RaftGroup {
             applied_index,
             last_dispatched_index: applied_index,
             commit_unwritten: false,
-            installing_snapshot: false,
+            is_installing_snapshot: false,
             pending_wal_batches: 0,
-            new_proposals: Vec::new(),
+            unappended_proposals: Vec::new(),
             commit_waiters: VecDeque::new(),
             applying_batches: VecDeque::new(),
             applying_proposal_count: 0,
@@ -221,8 +221,8 @@ impl RaftGroup {
     /// Samples the next election timeout.
     pub(crate) fn resample_election_timeout(&mut self, host: &Host) {
         let (min, max) = self.config.election_tick_range();
-        let key = u64::from(self.id) << 32 | self.timeouts_sampled;
-        self.timeouts_sampled += 1;
+        let key = u64::from(self.id) << 32 | self.timeout_sample_count;
+        self.timeout_sample_count += 1;
         self.election_timeout_ticks = (min + host.rng("election", key).below(max - min)) as usize;
         self.raw_node.raft.set_randomized_election_timeout(self.election_timeout_ticks);
     }
@@ -246,7 +246,7 @@ impl RaftGroup {
     /// Advances the group by one tick. Returns true if there may be work to process.
     pub(crate) fn tick(&mut self, host: &Host, now: Mono) -> bool {
         if self.is_ticking_paused()
-            || self.is_stuck_candidate()
+            || self.is_candidate_stuck_by_bug()
             || self.is_catching_up()
             || self.is_deferring_election(now)
         {
@@ -280,7 +280,7 @@ impl RaftGroup {
         use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
         if self.buffer_vote_response(&message)
             || self.abstains_from(&message)
-            || self.competes_with_deferral(now, &message)
+            || self.is_rival_vote_request(now, &message)
         {
             return;
         }
@@ -289,7 +289,7 @@ impl RaftGroup {
             || self.is_non_member_vote_request(now, &message);
         self.renew_promise_on_request(now, &message);
         if ignore
-            || (self.installing_snapshot && is_timeout_now)
+            || (self.is_installing_snapshot && is_timeout_now)
             || self.inject_incoming_bugs(&mut message)
         {
             return;
@@ -300,7 +300,7 @@ impl RaftGroup {
         if self.injected_bugs.vote_withheld && self.has_seen_leader && is_vote_request(&message) {
             return;
         }
-        self.report_repeated_append(host, &message);
+        self.report_committed_resend(host, &message);
         self.maybe_defer_election(now, &message);
         let term_notice = self.stale_term_response(&message);
         self.count_learner_as_voter(&mut message);
@@ -308,9 +308,9 @@ impl RaftGroup {
         let from = message.from;
         let term = message.term;
         let from_leader = matches!(message.get_msg_type(), MsgAppend | MsgHeartbeat | MsgSnapshot);
-        let elapsed = self.election_ticks_to_restore(&message);
+        let elapsed = self.elapsed_ticks_to_undo_reset(&message);
         let timer = self.save_election_timer(&message);
-        let rejection = self.reject_lost_commit(&mut message);
+        let rejection = self.rejection_if_entries_lost(&mut message);
         self.reset_progress_if_log_lost(&message);
         let summary = (message.get_msg_type(), message.commit, message.reject);
         // The possible errors are a message from an unknown peer and a dropped proposal. Neither
@@ -330,7 +330,7 @@ impl RaftGroup {
 
     /// Emits `AppendRepeated` if `append_timeout` is set and a leader resends entries that this
     /// node knows to be committed.
-    fn report_repeated_append(&self, host: &Host, message: &Message) {
+    fn report_committed_resend(&self, host: &Host, message: &Message) {
         let term = self.raw_node.raft.term;
         let committed = self.raw_node.raft.raft_log.committed;
         let last = message.entries.last().filter(|last| last.index <= committed);
@@ -343,7 +343,7 @@ impl RaftGroup {
 
     /// Injected bug `heartbeat_resets_nothing`: for a heartbeat from the known leader, returns the
     /// elapsed election ticks so that the caller can undo the timer reset.
-    fn election_ticks_to_restore(&self, message: &Message) -> Option<usize> {
+    fn elapsed_ticks_to_undo_reset(&self, message: &Message) -> Option<usize> {
         let raft = &self.raw_node.raft;
         let is_leader_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat
             && (message.term, message.from) == (raft.term, raft.leader_id);
@@ -417,18 +417,20 @@ impl RaftGroup {
 
     /// Appends this iteration's proposals to the log, using one Raft message.
     pub(crate) fn append_new_proposals(&mut self, host: &Host) {
-        if self.new_proposals.is_empty() {
+        if self.unappended_proposals.is_empty() {
             return;
         }
         let capacity = if self.is_leader() { self.admissible_proposal_count() } else { usize::MAX };
-        for (_, reply) in self.new_proposals.drain(capacity.min(self.new_proposals.len())..) {
+        for (_, reply) in
+            self.unappended_proposals.drain(capacity.min(self.unappended_proposals.len())..)
+        {
             reply.respond(Err(ProposeError::Dropped));
         }
         if capacity == 0 {
             return;
         }
-        let (entries, replies): (Vec<Entry>, Vec<ProposalReply>) =
-            self.new_proposals.drain(..).unzip();
+        let (entries, replies): (Vec<Entry>, Vec<ProposalResponder>) =
+            self.unappended_proposals.drain(..).unzip();
         if !self.is_leader() {
             let leader = self.leader();
             for reply in replies {

@@ -80,7 +80,7 @@ use responder::Responder;
 /// The maximum size of a proposal's body, in bytes.
 pub const MAX_BODY: usize = transport::codec::MAX_ENTRY_BODY_BYTES;
 /// The maximum size of a proposal's context, in bytes.
-pub const MAX_CONTEXT: usize = wal::codec::MAX_RECORD_CONTEXT_LEN - chain::CRC_PREFIX_LEN;
+pub const MAX_CONTEXT: usize = wal::codec::MAX_RECORD_CONTEXT_LEN - chain::BODY_CRC_LEN;
 
 /// The result of a proposal that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]

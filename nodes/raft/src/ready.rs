@@ -48,7 +48,7 @@ impl Driver {
                     seq,
                     queued_at,
                     group_index,
-                    completion: completes,
+                    on_completion: completes,
                 });
             } else {
                 self.run_write_completion(group_index, completes);
@@ -64,7 +64,7 @@ impl Driver {
     /// Requests an unscheduled snapshot, unless one is in progress.
     fn request_snapshot(&mut self, group_index: usize) {
         let group = self.groups[group_index].id;
-        if self.replicas[&group].lock().begin_snapshot() {
+        if self.replica_states[&group].lock().begin_snapshot() {
             let _ = self.snapshot_jobs.push(SnapshotJob::Take { group });
         }
     }
@@ -83,7 +83,7 @@ impl Driver {
         let membership = Membership::new(mark.index, &conf);
         group.raw_node.mut_store().install_snapshot(mark, conf);
         group.set_membership(&self.host, membership);
-        group.installing_snapshot = true;
+        group.is_installing_snapshot = true;
         // If the old log is removed first, a restart finds it missing. This is why CockroachDB and
         // TiKV write a snapshot's state, hard state and log in one batch.
         if self.injected_bugs.snapshot_installed_before_durable {
@@ -129,7 +129,7 @@ impl Driver {
         let commits = self.injected_bugs.neutral_commit_synced && ready.hs().is_some();
         let must_sync = ready.must_sync() || commits;
         let mut sync =
-            if must_sync { FsyncUrgency::Scheduled } else { FsyncUrgency::WithNextFsync };
+            if must_sync { FsyncUrgency::OnSchedule } else { FsyncUrgency::WithNextFsync };
         let has_body = range.is_some() || installed.is_some();
         if let Some(hard) = ready.hs() {
             let stored = group.raw_node.store().hard_state();
@@ -199,7 +199,7 @@ impl Driver {
         let mut entries = ready.take_committed_entries();
         let group = &mut self.groups[group_index];
         if self.injected_bugs.uncommitted_applied {
-            entries = group.with_uncommitted_entries(entries);
+            entries = group.entries_incl_uncommitted(entries);
         }
         let committed = group.raw_node.raft.raft_log.committed;
         // Uses `!=` rather than `>` so that checks can detect a commit index that decreases.
@@ -265,7 +265,7 @@ impl Driver {
         let (now, later): (Vec<Message>, Vec<Message>) =
             messages.into_iter().partition(can_send_now);
         let ack = self.highest_append_ack(group_index, &now);
-        self.send_and_report_ack(group_index, now, ack);
+        self.emit_ack_and_queue_messages(group_index, now, ack);
         later
     }
 
@@ -283,7 +283,7 @@ impl Driver {
         acks.filter_map(ack).max_by_key(|a| a.index)
     }
 
-    fn send_and_report_ack(
+    fn emit_ack_and_queue_messages(
         &mut self,
         group_index: usize,
         messages: Vec<Message>,
@@ -318,7 +318,7 @@ impl Driver {
         while self.pending_writes.front().is_some_and(|o| o.seq <= seq) {
             let done = self.pending_writes.pop_front().expect("checked above");
             self.groups[done.group_index].pending_wal_batches -= 1;
-            self.run_write_completion(done.group_index, done.completion);
+            self.run_write_completion(done.group_index, done.on_completion);
             self.mark_group_dirty(done.group_index);
         }
     }
@@ -328,7 +328,7 @@ impl Driver {
             WalCompletion::Ready { number, messages, ack, installed_snapshot } => {
                 self.groups[group_index].raw_node.on_persist_ready(number);
                 self.groups[group_index].release_vote_responses(&self.host, self.now, number);
-                self.send_and_report_ack(group_index, messages, ack);
+                self.emit_ack_and_queue_messages(group_index, messages, ack);
                 if let Some(mark) = installed_snapshot {
                     self.finish_snapshot_install(group_index, mark);
                 }
@@ -348,7 +348,7 @@ impl Driver {
         let group = &mut self.groups[group_index];
         group.raw_node.mut_store().set_durable_snapshot(mark);
         // If another snapshot has arrived in the meantime, installation continues.
-        group.installing_snapshot = group.raw_node.store().snapshot_position() != mark;
+        group.is_installing_snapshot = group.raw_node.store().snapshot_position() != mark;
         group.advance_applied(mark.index);
         self.compact_wal_and_snapshots(group_index);
     }
@@ -362,7 +362,7 @@ impl Driver {
             .expect("the group is hosted on this node");
         let store = self.groups[group_index].raw_node.store();
         if taken.position.index <= store.snapshot_position().index {
-            self.replicas[&taken.group].lock().is_snapshotting = false;
+            self.replica_states[&taken.group].lock().is_snapshotting = false;
             return;
         }
         self.wal_layout.add_snapshot_mark(taken.group, taken.position, &taken.conf);
@@ -376,14 +376,14 @@ impl Driver {
             seq,
             queued_at,
             group_index,
-            completion: completes,
+            on_completion: completes,
         });
     }
 
     fn on_snapshot_record_durable(&mut self, group_index: usize, taken: CompletedSnapshot) {
         let CompletedSnapshot { group, position, conf, file_len: bytes, started_at, serialized_at } =
             taken;
-        self.replicas[&group].lock().is_snapshotting = false;
+        self.replica_states[&group].lock().is_snapshotting = false;
         let state = &mut self.groups[group_index];
         // The state machine had reached this index when it was serialised. Raft must no longer read
         // earlier entries.

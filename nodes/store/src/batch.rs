@@ -142,14 +142,15 @@ impl WriteProposer {
     async fn charge_encoding_cpu(&self, write: &ClientWrite) {
         if self.encoding != Encoding::Raw {
             let work = Work { kind: "command_encode", bytes: write.value.len() as u64 };
-            self.thread.run(work, || ()).await;
+            self.thread.run_job(work, || ()).await;
         }
     }
 
     /// Accounts for the memory of the encoded command, and of one append message per peer.
     fn charge_buffer_memory(&self, body: u64) -> io::Result<()> {
-        self.table.buffers.allocate("encoded command", body)?;
-        (0..self.peer_count).try_for_each(|_| self.table.buffers.allocate("append", body))
+        self.table.buffers.account_temp_buffer("encoded command", body)?;
+        (0..self.peer_count)
+            .try_for_each(|_| self.table.buffers.account_temp_buffer("append", body))
     }
 
     fn propose(&self, write: ClientWrite, on_reply: impl FnOnce(Reply) + Send + 'static) {
@@ -202,7 +203,8 @@ async fn batch_loop(
         let host = proposer.host.clone();
         drop(proposer.thread.spawn("store_batch", async move {
             let clock = host.clock();
-            let completed = clock.timeout(until.since(clock.now()), pending.completed.notified());
+            let completed =
+                clock.timeout(until.since(clock.now()), pending.completion_notify.notified());
             let in_time = completed.await.is_some();
             let unknown = pending.send_replies();
             if !in_time {
@@ -247,7 +249,7 @@ async fn collect_batch(
 /// A batch that has been proposed and awaits its outcomes.
 struct InFlightBatch {
     replies: Mutex<BatchReplies>,
-    completed: Notify,
+    completion_notify: Notify,
 }
 
 struct BatchReplies {
@@ -263,7 +265,7 @@ impl InFlightBatch {
         let open = per_command.len();
         InFlightBatch {
             replies: Mutex::new(BatchReplies { per_command, pending_count: open }),
-            completed: Notify::new(),
+            completion_notify: Notify::new(),
         }
     }
 
@@ -274,7 +276,7 @@ impl InFlightBatch {
         *outcome = Some(reply);
         replies.pending_count -= 1;
         if replies.pending_count == 0 {
-            self.completed.notify_one();
+            self.completion_notify.notify_one();
         }
     }
 

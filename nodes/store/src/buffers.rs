@@ -50,12 +50,12 @@ impl BufferMemoryModel {
     }
 
     /// Accounts for a temporary string that holds a value of `bytes` bytes.
-    pub(crate) fn allocate_text(&self, what: &'static str, bytes: u64) -> io::Result<()> {
-        self.allocate(what, bytes.saturating_mul(self.0.bytes_per_text_byte))
+    pub(crate) fn account_temp_string(&self, what: &'static str, bytes: u64) -> io::Result<()> {
+        self.account_temp_buffer(what, bytes.saturating_mul(self.0.bytes_per_text_byte))
     }
 
     /// Reserves memory for a value loaded as a string, until the reservation is dropped.
-    pub(crate) fn reserve_text(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
+    pub(crate) fn reserve_string(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
         self.0.memory.reserve(what, bytes.saturating_mul(self.0.bytes_per_text_byte))
     }
 
@@ -66,7 +66,7 @@ impl BufferMemoryModel {
 
     /// Accounts for a temporary buffer of `bytes` bytes: allocates it, or grows the pooled buffer
     /// if needed.
-    pub(crate) fn allocate(&self, what: &'static str, bytes: u64) -> io::Result<()> {
+    pub(crate) fn account_temp_buffer(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         let inner = &*self.0;
         if inner.allocates_per_use {
             return inner.memory.allocate_transient(what, bytes);

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use host::{Addr, Host, Members};
 
 use crate::command::{CommandOrigin, MAX_KEY_LEN, WriteAction};
-pub use crate::requester::{Backoff, DuplicateRequest, RetryPolicy};
+pub use crate::requester::{Backoff, DuplicateSendPlan, RetryPolicy};
 use crate::requester::{LeaderContact, OperationTimeouts, RequestResult, RetryingRequester};
 pub use crate::wire::Item;
 use crate::wire::{MAX_MEMBER_IDS, Reply, Request};
@@ -406,7 +406,7 @@ fn command_outcome(result: RequestResult) -> Outcome {
 fn no_reply_reason(contact: LeaderContact) -> &'static str {
     match contact {
         LeaderContact::NoReply => REASON_NO_REPLY,
-        LeaderContact::NoLeader => REASON_NO_LEADER,
+        LeaderContact::OnlyNonLeaders => REASON_NO_LEADER,
         LeaderContact::UnknownLeader => REASON_UNKNOWN_LEADER,
     }
 }
@@ -415,7 +415,7 @@ fn no_reply_reason(contact: LeaderContact) -> &'static str {
 #[doc(hidden)]
 pub use self::Backoff as Pauses;
 #[doc(hidden)]
-pub use self::DuplicateRequest as Twice;
+pub use self::DuplicateSendPlan as Twice;
 #[doc(hidden)]
 pub use self::GetResult as Found;
 #[doc(hidden)]
@@ -442,7 +442,7 @@ mod tests {
             command_outcome(RequestResult {
                 definite_reply,
                 maybe_applied,
-                leader_contact: LeaderContact::NoLeader,
+                leader_contact: LeaderContact::OnlyNonLeaders,
             })
         };
         assert_eq!(outcome_of(Some(Reply::Done { version: 3 }), true), Outcome::Ok { version: 3 });

@@ -23,7 +23,7 @@ host::settings! {
     pub enum StringEncoding { Utf8 = "utf8", Utf16 = "utf16" }
 
     /// When a graceful shutdown closes the table.
-    pub enum TableCloseMode { Drains = "drains", AtOnce = "at_once" }
+    pub enum TableCloseTiming { Drains = "drains", AtOnce = "at_once" }
 
     /// The store's settings, other than those of Raft.
     pub struct StoreSettings {
@@ -79,7 +79,7 @@ host::settings! {
         collect_above: Size = "500MB", "0B..1TiB";
         /// Whether a graceful shutdown closes the table after the last command is applied
         /// (`drains`), or immediately (`at_once`).
-        close: TableCloseMode = "drains";
+        close: TableCloseTiming = "drains";
     }
 }
 
@@ -98,7 +98,7 @@ pub use self::StoreSettings as Own;
 #[doc(hidden)]
 pub use self::StringEncoding as Strings;
 #[doc(hidden)]
-pub use self::TableCloseMode as Close;
+pub use self::TableCloseTiming as Close;
 #[doc(hidden)]
 pub use self::TableStorage as Table;
 

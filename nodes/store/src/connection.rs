@@ -19,7 +19,7 @@ use host::{Chunks, Host, IoClass, Mutex, Receiver, Sender};
 
 use crate::wire::{Reply, Request, decode_request, encode_reply};
 
-const CLIENT_CLASS: IoClass = IoClass("client");
+const CLIENT_IO_CLASS: IoClass = IoClass("client");
 
 /// The state of a connection's shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -167,7 +167,7 @@ pub(crate) async fn receive_requests(
 pub(crate) async fn send_replies(mut tx: Sender, outbox: Outbox) -> bool {
     while let Some((id, reply)) = poll_fn(|cx| outbox.poll_next(cx)).await {
         let frame = encode_reply(id, &reply);
-        let mut send = pin!(tx.send(CLIENT_CLASS, frame));
+        let mut send = pin!(tx.send(CLIENT_IO_CLASS, frame));
         // A client that does not read must not block this task after the connection is closed.
         let sent = poll_fn(|cx| match send.as_mut().poll(cx) {
             Poll::Ready(sent) => Poll::Ready(sent.is_ok()),

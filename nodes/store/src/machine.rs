@@ -23,7 +23,7 @@ use raft_driver::{SnapshotImage, StateMachine, StateMachineFuture, unknown_forma
 use crate::Config;
 use crate::buffers::BufferMemoryModel;
 use crate::command::{LogCommand, WriteAction};
-use crate::config::{self, Encoding, TableCloseMode};
+use crate::config::{self, Encoding, TableCloseTiming};
 use crate::encoding::BodyFormat;
 use crate::event::StoreEvent;
 use crate::pages::TableFiles;
@@ -38,7 +38,7 @@ pub(crate) struct SharedTable {
     pub(crate) buffers: BufferMemoryModel,
     worker: Option<Arc<DeferredWorker>>,
     /// Whether the values count as being in memory, rather than only on disk.
-    in_memory: bool,
+    values_in_memory: bool,
     /// Whether values are written to snapshots as their stored LZ4 blocks.
     snapshots_compressed: bool,
 }
@@ -55,14 +55,14 @@ impl SharedTable {
         let table = Arc::new(Mutex::new(table));
         let worker = DeferredWorker::open(host, config).await?.map(Arc::new);
         let buffers = BufferMemoryModel::new(host, &config.own);
-        let in_memory = config.own.table == config::TableStorage::Memory;
+        let values_in_memory = config.own.table == config::TableStorage::Memory;
         let snapshots_compressed = config.own.encoding == Encoding::Lz4;
         Ok(SharedTable {
             host: host.clone(),
             table,
             buffers,
             worker,
-            in_memory,
+            values_in_memory,
             snapshots_compressed,
         })
     }
@@ -80,7 +80,7 @@ impl SharedTable {
             fatal_error: None,
         };
         if self.lock().key_count() > 0 {
-            machine.fatal_error = machine.account_reload().err();
+            machine.fatal_error = machine.account_table_reload().err();
         }
         machine
     }
@@ -101,15 +101,15 @@ impl SharedTable {
 /// Deferred work for one log entry. `decoded_len` is the value's decoded length in bytes.
 enum DeferredWork {
     /// Charge the CPU time for decoding a value.
-    Decode { decoded_len: u64 },
+    ChargeDecodeCpu { decoded_len: u64 },
     /// Empty the table's files.
     TruncateFiles,
     /// Write a value restored from a snapshot.
-    Restore { key: Bytes, decoded_len: u64 },
+    RestoreValue { key: Bytes, decoded_len: u64 },
     /// Write a value that a command put.
-    Put { key: Bytes, decoded_len: u64 },
+    PutValue { key: Bytes, decoded_len: u64 },
     /// Remove a key.
-    Remove { key: Bytes },
+    RemoveKey { key: Bytes },
 }
 
 /// Performs the deferred work of applied entries.
@@ -131,7 +131,7 @@ impl DeferredWorker {
         let on_disk = settings.table == config::TableStorage::Pages;
         if !on_disk
             && settings.encoding == Encoding::Raw
-            && settings.close == TableCloseMode::Drains
+            && settings.close == TableCloseTiming::Drains
         {
             return Ok(None);
         }
@@ -159,22 +159,22 @@ impl DeferredWorker {
     async fn perform(&self, deferred: DeferredWork) -> io::Result<()> {
         let work = |kind, bytes| Work { kind, bytes };
         match (deferred, &self.table_files) {
-            (DeferredWork::Decode { decoded_len: raw }, _) => {
-                self.apply_thread.run(work("command_decode", raw), || ()).await;
+            (DeferredWork::ChargeDecodeCpu { decoded_len: raw }, _) => {
+                self.apply_thread.run_job(work("command_decode", raw), || ()).await;
                 Ok(())
             }
             (_, None) => Ok(()),
             (DeferredWork::TruncateFiles, Some(pages)) => pages.truncate().await,
             // The Raft driver charges the CPU time of a restore.
-            (DeferredWork::Restore { key, decoded_len: raw }, Some(pages)) => {
+            (DeferredWork::RestoreValue { key, decoded_len: raw }, Some(pages)) => {
                 pages.put(&key, raw).await
             }
-            (DeferredWork::Put { key, decoded_len: raw }, Some(pages)) => {
-                self.apply_thread.run(work("table_write", raw), || ()).await;
+            (DeferredWork::PutValue { key, decoded_len: raw }, Some(pages)) => {
+                self.apply_thread.run_job(work("table_write", raw), || ()).await;
                 pages.put(&key, raw).await
             }
-            (DeferredWork::Remove { key }, Some(pages)) => {
-                self.apply_thread.run(work("table_write", 0), || ()).await;
+            (DeferredWork::RemoveKey { key }, Some(pages)) => {
+                self.apply_thread.run_job(work("table_write", 0), || ()).await;
                 pages.remove(&key).await
             }
         }
@@ -211,13 +211,13 @@ impl StoreStateMachine {
     /// Accounts for the memory of an applied command: the table's new size `table`, the decoded
     /// value of `raw` bytes, and its document if the table is on disk.
     fn account_memory(&mut self, raw: u64, table: u64) {
-        let document = match self.table.in_memory {
+        let document = match self.table.values_in_memory {
             true => Ok(()),
-            false => self.table.buffers.allocate("document", raw),
+            false => self.table.buffers.account_temp_buffer("document", raw),
         };
-        let decoded = self.table.buffers.allocate_text("decoded command", raw);
+        let decoded = self.table.buffers.account_temp_string("decoded command", raw);
         let grown = self
-            .table_reservation()
+            .ensure_reservation()
             .and_then(|reserved| reserved.map_or(Ok(()), |reserved| reserved.resize(table)));
         if let Err(error) = document.and(decoded).and(grown) {
             self.fatal_error.get_or_insert(error);
@@ -226,22 +226,22 @@ impl StoreStateMachine {
 
     /// Returns the reservation for the values, creating it if needed, or `None` if the table is on
     /// disk.
-    fn table_reservation(&mut self) -> io::Result<Option<&mut Reservation>> {
-        if self.table.in_memory && self.memory_reservation.is_none() {
+    fn ensure_reservation(&mut self) -> io::Result<Option<&mut Reservation>> {
+        if self.table.values_in_memory && self.memory_reservation.is_none() {
             self.memory_reservation = Some(self.table.host.memory().reserve("table", 0)?);
         }
         Ok(self.memory_reservation.as_mut())
     }
 
     /// Accounts for the disk writes and memory of replacing the whole table.
-    fn account_reload(&mut self) -> io::Result<()> {
+    fn account_table_reload(&mut self) -> io::Result<()> {
         let shared = self.table.table.clone();
         let table = shared.lock();
         if self.table.worker.as_ref().is_some_and(|worker| worker.table_files.is_some()) {
             let put = |(key, item): (&Bytes, &TableItem)| {
                 (
                     table.applied_index,
-                    DeferredWork::Restore { key: key.clone(), decoded_len: item.len() },
+                    DeferredWork::RestoreValue { key: key.clone(), decoded_len: item.len() },
                 )
             };
             // Write the table only once, even if it is restored from a snapshot and several deltas.
@@ -249,7 +249,7 @@ impl StoreStateMachine {
             self.deferred_work.push((table.applied_index, DeferredWork::TruncateFiles));
             self.deferred_work.extend(table.range(b"", b"").map(put));
         }
-        if let Some(reserved) = self.table_reservation()? {
+        if let Some(reserved) = self.ensure_reservation()? {
             reserved.resize(0)?;
             // Grow the reservation value by value, because each value is a separate allocation.
             let mut size = 0;
@@ -271,13 +271,13 @@ impl StoreStateMachine {
         };
         let decoded_len = self.table.lock().get(&key).map_or(0, |item| item.len());
         if format != BodyFormat::Plain {
-            self.deferred_work.push((index, DeferredWork::Decode { decoded_len }));
+            self.deferred_work.push((index, DeferredWork::ChargeDecodeCpu { decoded_len }));
         }
         if took_effect {
             let change = match action {
-                WriteAction::Delete => DeferredWork::Remove { key },
+                WriteAction::Delete => DeferredWork::RemoveKey { key },
                 WriteAction::Put | WriteAction::CompareAndSet { .. } => {
-                    DeferredWork::Put { key, decoded_len }
+                    DeferredWork::PutValue { key, decoded_len }
                 }
             };
             self.deferred_work.push((index, change));
@@ -343,9 +343,9 @@ impl StateMachine for StoreStateMachine {
             if let Some((pages, thread)) = pages {
                 pages.read_data_file().await?;
                 let work = Work { kind: "table_read", bytes: values.iter().sum() };
-                thread.run(work, || ()).await;
+                thread.run_job(work, || ()).await;
             }
-            let load = |bytes| buffers.reserve_text("snapshot", bytes);
+            let load = |bytes| buffers.reserve_string("snapshot", bytes);
             values.into_iter().map(load).collect::<io::Result<Vec<Reservation>>>().map(drop)
         }))
     }
@@ -367,12 +367,12 @@ impl StateMachine for StoreStateMachine {
             .ok_or_else(snapshot_format_error)?;
         table.host_memory = memory;
         drop(table);
-        self.account_reload()
+        self.account_table_reload()
     }
 
     fn patch(&mut self, delta: Chunks) -> io::Result<()> {
         self.table.lock().apply_delta(&delta).ok_or_else(snapshot_format_error)?;
-        self.account_reload()
+        self.account_table_reload()
     }
 
     fn state_hash(&self) -> u64 {

@@ -27,7 +27,7 @@ use host::{Chunks, File, Host, IoClass, Mutex, OpenMode};
 
 use crate::event::StoreEvent;
 
-const TABLE_CLASS: IoClass = IoClass("table");
+const TABLE_IO_CLASS: IoClass = IoClass("table");
 /// The page size in bytes.
 const PAGE_SIZE: u64 = 8192;
 /// The number of bytes in a page that hold value data.
@@ -189,16 +189,16 @@ impl TableFiles {
     async fn write_journal(&self, pages: u64) -> io::Result<()> {
         if pages > 0 {
             self.retry_while_disk_full(|| async {
-                self.journal_file.append(TABLE_CLASS, zeroed_pages(pages)).await.map(drop)
+                self.journal_file.append(TABLE_IO_CLASS, zeroed_pages(pages)).await.map(drop)
             })
             .await?;
         }
         let Some(runs) = self.layout.lock().checkpoint_if_due() else { return Ok(()) };
         // Retrying a failed fsync is safe here, because recovery does not use these files.
-        self.retry_while_disk_full(|| self.journal_file.sync(TABLE_CLASS)).await?;
+        self.retry_while_disk_full(|| self.journal_file.sync(TABLE_IO_CLASS)).await?;
         let extent = |run: &PageRun| (run.first_page * PAGE_SIZE, zeroed_pages(run.page_count));
         let extents = || runs.iter().map(extent).collect::<Vec<_>>();
-        self.retry_while_disk_full(|| self.data_file.write_at(TABLE_CLASS, extents())).await?;
+        self.retry_while_disk_full(|| self.data_file.write_at(TABLE_IO_CLASS, extents())).await?;
         self.journal_file.truncate(0).await
     }
 

@@ -14,7 +14,7 @@ use host::{DeliveryMode, Host, IoClass, Members, Mono, Receiver, Sender};
 
 use crate::wire::{Reply, Request, decode_reply, encode_request};
 
-const CLIENT_CLASS: IoClass = IoClass("client");
+const CLIENT_IO_CLASS: IoClass = IoClass("client");
 /// How long to wait for a connection before trying another node.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long sent data may stay unacknowledged by the node's TCP stack before another node is tried.
@@ -46,7 +46,7 @@ pub enum Backoff {
 
 /// When and where to send a duplicate of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DuplicateRequest {
+pub struct DuplicateSendPlan {
     /// The delay after the original request.
     pub after: Duration,
     /// Whether to send the duplicate to a different node.
@@ -62,7 +62,7 @@ pub struct RetryPolicy {
     /// The backoff between attempts.
     pub pauses: Backoff,
     /// If set, every request is sent twice.
-    pub twice: Option<DuplicateRequest>,
+    pub twice: Option<DuplicateSendPlan>,
     /// Disables retries: the client follows redirects to a leader, but gives up after any other
     /// attempt without a definite reply. An attempt may then use the operation's whole timeout.
     pub once: bool,
@@ -113,7 +113,7 @@ pub(crate) enum LeaderContact {
     /// No node replied.
     NoReply,
     /// Some nodes replied, but they have no leader, or the leader did not reply.
-    NoLeader,
+    OnlyNonLeaders,
     /// A node redirected to a leader that is not in the client's member list.
     UnknownLeader,
 }
@@ -170,7 +170,7 @@ impl RetryingRequester {
         while !self.time_left(timeouts).is_zero() {
             let attempt = self.attempt_request(request, timeouts).await;
             if attempt.is_ok() {
-                leader_contact = LeaderContact::NoLeader;
+                leader_contact = LeaderContact::OnlyNonLeaders;
             }
             maybe_applied |= may_be_applied(&attempt, self.policy.twice.is_some());
             match attempt {
@@ -283,7 +283,7 @@ impl RetryingRequester {
             tx.give_up_after(within.max(TCP_ACK_TIMEOUT));
         }
         let exchange = async {
-            tx.send(CLIENT_CLASS, frame).await?;
+            tx.send(CLIENT_IO_CLASS, frame).await?;
             loop {
                 let frame = rx.recv().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
                 let (reply_id, reply) = decode_reply(&frame).ok_or(io::ErrorKind::InvalidData)?;
@@ -315,7 +315,7 @@ impl RetryingRequester {
     }
 
     /// Sends a duplicate of the request, with the same id, from a separate task.
-    fn send_duplicate(&self, duplicate: DuplicateRequest, id: u64, request: &Request) {
+    fn send_duplicate(&self, duplicate: DuplicateSendPlan, id: u64, request: &Request) {
         let nodes = &self.members.all;
         let to = (self.target_index + usize::from(duplicate.elsewhere)) % nodes.len();
         let addr = nodes[to].client_addr.clone();
@@ -329,7 +329,7 @@ impl RetryingRequester {
                 return;
             };
             let (mut tx, mut rx) = conn.split();
-            if tx.send(CLIENT_CLASS, frame).await.is_ok() {
+            if tx.send(CLIENT_IO_CLASS, frame).await.is_ok() {
                 // Wait for the reply: closing earlier could reset the connection before the node
                 // reads the request.
                 let _ = clock.timeout(MIN_ATTEMPT_TIMEOUT, rx.recv()).await;

@@ -22,7 +22,7 @@ use raft_driver::{ProposeError, Raft};
 use crate::Config;
 use crate::batch::{ClientWrite, WriteProposer};
 use crate::command::LogCommand;
-use crate::config::TableCloseMode;
+use crate::config::TableCloseTiming;
 use crate::connection::{self, ConnectionLimits, Outbox};
 use crate::event::StoreEvent;
 use crate::machine::SharedTable;
@@ -67,11 +67,8 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         node.client_thread.spawn("store_accept", accept_connections(node.clone(), listener));
     let settings = &node.config.own;
     let collecting = (!settings.collect_every.is_zero()).then(|| {
-        let work = collect_garbage_periodically(
-            node.host.clone(),
-            settings.collect_every,
-            settings.collect_above.0,
-        );
+        let work =
+            heap_gc_loop(node.host.clone(), settings.collect_every, settings.collect_above.0);
         node.client_thread.spawn("store_collect", work)
     });
     let mut ended = pin!(node.raft.ended());
@@ -85,7 +82,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let outcome = match early {
         Some(outcome) => outcome,
         None => {
-            if node.config.own.close == TableCloseMode::AtOnce {
+            if node.config.own.close == TableCloseTiming::AtOnce {
                 node.table.close();
             }
             let outcome = ended.await;
@@ -98,7 +95,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
 }
 
 /// Forces a garbage collection at each interval `every` if memory use exceeds `above` bytes.
-async fn collect_garbage_periodically(host: Host, every: Duration, above: u64) {
+async fn heap_gc_loop(host: Host, every: Duration, above: u64) {
     let memory = host.memory();
     loop {
         host.clock().sleep(every).await;
@@ -203,7 +200,7 @@ fn dispatch_request(node: &Arc<StoreNode>, outbox: &Outbox, request_id: u64, req
             outbox.push(request_id, Reply::Rejected { reason: RejectReason::ValueTooLong });
         }
         Request::Write { value, .. }
-            if node.table.buffers.allocate_text("request", value.len() as u64).is_err() =>
+            if node.table.buffers.account_temp_string("request", value.len() as u64).is_err() =>
         {
             outbox.push(request_id, Reply::Busy);
         }
@@ -314,7 +311,7 @@ fn change_membership(node: &StoreNode, outbox: &Outbox, id: u64, target: TargetM
             match outcome {
                 Ok(MembershipOutcome::Done { index }) => Reply::Done { version: index },
                 Ok(MembershipOutcome::Refused(why)) => {
-                    Reply::Rejected { reason: RejectReason::MembershipChange(why) }
+                    Reply::Rejected { reason: RejectReason::MembershipChangeFailed(why) }
                 }
                 Err(error) => error_reply(error),
             },
@@ -325,7 +322,7 @@ fn change_membership(node: &StoreNode, outbox: &Outbox, id: u64, target: TargetM
 fn look_up_key(table: &SharedTable, key: &[u8]) -> Reply {
     let found = table.lock().get(key).cloned();
     let Some(item) = found else { return Reply::KeyNotFound };
-    if table.buffers.allocate_text("reply", item.len()).is_err() {
+    if table.buffers.account_temp_string("reply", item.len()).is_err() {
         return Reply::Busy;
     }
     match item.value() {
@@ -350,7 +347,7 @@ fn read_range(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, max_byte
         if items.len() >= limit as usize || (bytes > max_bytes && !items.is_empty()) {
             return Reply::RangeItems { items, has_more: true };
         }
-        if shared.buffers.allocate_text("reply", item.len()).is_err() {
+        if shared.buffers.account_temp_string("reply", item.len()).is_err() {
             return Reply::Busy;
         }
         let version = item.version;

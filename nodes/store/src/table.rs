@@ -116,7 +116,7 @@ pub(crate) struct KvTable {
     /// The host memory that holds decoded values.
     pub(crate) host_memory: Option<Memory>,
     /// Injected bug: the local times at which this node applied its recent entries.
-    apply_times: VecDeque<(u64, Mono)>,
+    entry_applied_at: VecDeque<(u64, Mono)>,
 }
 
 /// The snapshot image's format number. It is stored in the top byte of the item count, which is
@@ -142,7 +142,7 @@ fn body_to_stored_bytes(
         BodyFormat::Plain => Some((body.clone(), 0)),
         BodyFormat::Base64 => {
             let value = encoding::from_base64(body)?;
-            Some((memory.map_or(value.clone(), |memory| memory.deduplicate(value)), 0))
+            Some((memory.map_or(value.clone(), |memory| memory.intern_bytes(value)), 0))
         }
         BodyFormat::Lz4 { decompressed_len } => {
             encoding::is_plausible_lz4_len(body.len(), decompressed_len)
@@ -256,10 +256,14 @@ impl KvTable {
     /// the log later expires different sessions. This is why the leader proposes the expiry of
     /// leases in etcd, and of sessions in ZooKeeper.
     pub(crate) fn expire_sessions(&mut self, index: u64, now: Mono) {
-        self.apply_times.push_back((index, now));
-        while self.apply_times.front().is_some_and(|(_, at)| now.since(*at) > SESSION_IDLE_TIMEOUT)
+        self.entry_applied_at.push_back((index, now));
+        while self
+            .entry_applied_at
+            .front()
+            .is_some_and(|(_, at)| now.since(*at) > SESSION_IDLE_TIMEOUT)
         {
-            let (index, _) = self.apply_times.pop_front().expect("checked by the loop condition");
+            let (index, _) =
+                self.entry_applied_at.pop_front().expect("checked by the loop condition");
             self.sessions.expire_unused_since(index);
         }
     }

@@ -104,7 +104,7 @@ pub(crate) enum RejectReason {
     /// The stored value fails to decompress.
     UnreadableValue,
     /// A membership change was rejected or abandoned.
-    MembershipChange(MembershipRefusal),
+    MembershipChangeFailed(MembershipRefusal),
 }
 
 impl RejectReason {
@@ -112,12 +112,12 @@ impl RejectReason {
         RejectReason::ValueTooLong,
         RejectReason::NoSuchMember,
         RejectReason::MalformedCommand,
-        RejectReason::MembershipChange(MembershipRefusal::Pending),
-        RejectReason::MembershipChange(MembershipRefusal::NoVoter),
-        RejectReason::MembershipChange(MembershipRefusal::Twice),
-        RejectReason::MembershipChange(MembershipRefusal::Stranger),
-        RejectReason::MembershipChange(MembershipRefusal::Behind),
-        RejectReason::MembershipChange(MembershipRefusal::Moved),
+        RejectReason::MembershipChangeFailed(MembershipRefusal::Pending),
+        RejectReason::MembershipChangeFailed(MembershipRefusal::NoVoter),
+        RejectReason::MembershipChangeFailed(MembershipRefusal::Twice),
+        RejectReason::MembershipChangeFailed(MembershipRefusal::Stranger),
+        RejectReason::MembershipChangeFailed(MembershipRefusal::Behind),
+        RejectReason::MembershipChangeFailed(MembershipRefusal::Moved),
         RejectReason::UnreadableValue,
     ];
 
@@ -137,7 +137,7 @@ impl RejectReason {
             RejectReason::NoSuchMember => "refused: there is no such member",
             RejectReason::MalformedCommand => "refused: the command is malformed",
             RejectReason::UnreadableValue => "refused: the stored value cannot be decompressed",
-            RejectReason::MembershipChange(why) => why.text(),
+            RejectReason::MembershipChangeFailed(why) => why.text(),
         }
     }
 }

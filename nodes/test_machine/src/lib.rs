@@ -55,7 +55,7 @@ struct TestMachineState {
     /// The directory as it was before each change since the last `sync_dir`, oldest first.
     dir_undo_log: Vec<BTreeMap<String, usize>>,
     open_files: BTreeMap<FileId, usize>,
-    last_id: u64,
+    last_handle_id: u64,
     now_ns: u64,
     /// Whether time advances only by `set_now`, rather than by sleeping.
     clock_frozen: bool,
@@ -137,7 +137,7 @@ impl TestMachine {
         self.0.lock().unwrap()
     }
 
-    fn with_state(&self, change: impl FnOnce(&mut TestMachineState)) -> TestMachine {
+    fn update_state(&self, change: impl FnOnce(&mut TestMachineState)) -> TestMachine {
         change(&mut self.lock().0);
         self.clone()
     }
@@ -156,7 +156,7 @@ impl TestMachine {
 
     /// Allows `budget` more disk operations, after which they block forever.
     pub fn with_disk_op_budget(&self, budget: u64) -> TestMachine {
-        self.with_state(|state| state.disk_op_budget = budget)
+        self.update_state(|state| state.disk_op_budget = budget)
     }
 
     /// The released name of [`Self::with_disk_op_budget`].
@@ -167,7 +167,9 @@ impl TestMachine {
 
     /// Sets the free disk space to `free` bytes. Each sleep frees another `freed_per_sleep` bytes.
     pub fn with_free_space(&self, free: u64, freed_per_sleep: u64) -> TestMachine {
-        self.with_state(|state| (state.free_space, state.freed_per_sleep) = (free, freed_per_sleep))
+        self.update_state(|state| {
+            (state.free_space, state.freed_per_sleep) = (free, freed_per_sleep)
+        })
     }
 
     /// The released name of [`Self::with_free_space`].
@@ -178,12 +180,12 @@ impl TestMachine {
 
     /// Lets `count` more fsyncs succeed. The next one then fails once with `StorageFull`.
     pub fn with_good_syncs(&self, count: u64) -> TestMachine {
-        self.with_state(|state| state.syncs_until_failure = count)
+        self.update_state(|state| state.syncs_until_failure = count)
     }
 
     /// Makes memory reservations larger than `bytes` fail.
     pub fn with_max_allocation(&self, bytes: u64) -> TestMachine {
-        self.with_state(|state| state.max_allocation = bytes)
+        self.update_state(|state| state.max_allocation = bytes)
     }
 
     /// The released name of [`Self::with_max_allocation`].
@@ -194,7 +196,7 @@ impl TestMachine {
 
     /// Enables the injected bug `name`.
     pub fn with_injected_bug(&self, name: &'static str) -> TestMachine {
-        self.with_state(|state| state.injected_bug = Some(name))
+        self.update_state(|state| state.injected_bug = Some(name))
     }
 
     /// The released name of [`Self::with_injected_bug`].
@@ -327,14 +329,14 @@ impl TestMachine {
     }
 
     /// Returns how often CPU work of this kind was charged, and its total bytes.
-    pub fn cpu_work(&self, kind: &'static str) -> (u64, u64) {
+    pub fn cpu_work_count_and_bytes(&self, kind: &'static str) -> (u64, u64) {
         self.lock().0.cpu_work_by_kind.get(kind).copied().unwrap_or_default()
     }
 
-    /// The released name of [`Self::cpu_work`].
+    /// The released name of [`Self::cpu_work_count_and_bytes`].
     #[doc(hidden)]
     pub fn work(&self, kind: &'static str) -> (u64, u64) {
-        self.cpu_work(kind)
+        self.cpu_work_count_and_bytes(kind)
     }
 
     /// Returns the reserved bytes, their peak, and the number of garbage collections.
@@ -397,9 +399,9 @@ impl TestMachineState {
                 self.free_space.saturating_add(self.inodes[inode].contents.len() as u64);
             self.inodes[inode].contents.clear();
         }
-        self.last_id += 1;
-        self.open_files.insert(self.last_id, inode);
-        Ok(OpOutput::File(self.last_id))
+        self.last_handle_id += 1;
+        self.open_files.insert(self.last_handle_id, inode);
+        Ok(OpOutput::File(self.last_handle_id))
     }
 
     fn append(&mut self, file: FileId, data: &Chunks) -> io::Result<OpOutput> {
@@ -524,8 +526,8 @@ impl Backend for TestMachine {
                 OpStatus::Ready(state.execute_disk_op(op))
             }
         };
-        state.last_id += 1;
-        let ticket = state.last_id;
+        state.last_handle_id += 1;
+        let ticket = state.last_handle_id;
         locked.1.insert(ticket, outcome);
         ticket
     }
@@ -601,10 +603,10 @@ impl Backend for TestMachine {
                 return Err(ErrorKind::OutOfMemory.into());
             }
             MemoryOp::Claim { bytes, .. } => {
-                state.last_id += 1;
-                state.reservations.insert(state.last_id, bytes);
+                state.last_handle_id += 1;
+                state.reservations.insert(state.last_handle_id, bytes);
                 state.peak_reserved = state.peak_reserved.max(state.reservations.values().sum());
-                return Ok(state.last_id);
+                return Ok(state.last_handle_id);
             }
             MemoryOp::Resize { claim, bytes } => {
                 state.reservations.insert(claim, bytes);

@@ -1,7 +1,7 @@
 //! The registry of built-in nodes, workloads, faults and checks. Start reading here.
 //!
 //! Nodes are production code and do not depend on the simulator, so each is registered by an entry
-//! in `node_definitions()`. Workloads, faults and checks are declared one per file in `workloads/`,
+//! in `builtin_node_types()`. Workloads, faults and checks are declared one per file in `workloads/`,
 //! `faults/` and `sim/checks/`, and are listed in those crates.
 //!
 //! A node's futures are compiled in the crate that registers it. Registering them here instead of
@@ -28,7 +28,7 @@ use seed::registry::{Boot, Definition, Registry, node};
 /// Returns a registry of all built-in code, without scenarios, studies or profiles.
 pub fn registry() -> Registry {
     Registry {
-        nodes: node_definitions(),
+        nodes: builtin_node_types(),
         workloads: workloads::definitions(),
         faults: faults::words(),
         checks: checks::definitions(),
@@ -54,7 +54,7 @@ const BROKER_CHECKS: &[&str] = &[
     "leader_within(10s)",
 ];
 
-fn node_definitions() -> Vec<Definition<Boot>> {
+fn builtin_node_types() -> Vec<Definition<Boot>> {
     vec![
         node(
             "broker",
@@ -104,7 +104,7 @@ fn node_definitions() -> Vec<Definition<Boot>> {
             programs::node,
         )
         .with_default_checks(&["linearizable"])
-        .with_duration_jitter("25%")
+        .with_default_duration_jitter("25%")
         // A program may print or store the date.
         .with_wall_clock_events(),
         node(

@@ -35,10 +35,10 @@ use crate::broker::partition::{
     PerPartition, detect_history_reset, get_or_default, has_corrupted_disk,
 };
 use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::common::phase::starts_phase;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "every record acknowledged with acks=all can be read back after all brokers lose power \
      simultaneously; with `unclean` in parentheses, even after an unclean leader election; with \
      `harmed`, also after a leader whose disk a fault had corrupted",
@@ -121,7 +121,7 @@ impl PartitionRecords {
             ));
         }
         let back = self.read_by_host.entry(reader).or_default();
-        back.entry(client).or_default().add(first, count);
+        back.entry(client).or_default().add_range(first, count);
         Ok(())
     }
 
@@ -180,7 +180,7 @@ impl PartitionRecords {
 
     /// Excuses the partition's records because the cluster had not recovered, so reading failed or
     /// was never attempted.
-    fn excuse_unrecovered(&mut self) {
+    fn excuse_cluster_unrecovered(&mut self) {
         self.is_read_finished = true;
         self.record_excused_loss(
             &BTreeMap::new(),
@@ -197,7 +197,7 @@ impl PartitionRecords {
     fn on_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
         match event {
             RecordEvent::Sent { client, first, count, .. } => {
-                self.records_by_client.entry(*client).or_default().sent.add(*first, *count);
+                self.records_by_client.entry(*client).or_default().sent.add_range(*first, *count);
             }
             RecordEvent::Told { client, first, count, offset, acks: -1, .. } => {
                 let run = RangeRun {
@@ -210,7 +210,7 @@ impl PartitionRecords {
                 let _ = self.records_by_client.entry(*client).or_default().acked.insert(run);
             }
             RecordEvent::Failed { client, first, count, unknown: false, .. } => {
-                self.records_by_client.entry(*client).or_default().failed.add(*first, *count);
+                self.records_by_client.entry(*client).or_default().failed.add_range(*first, *count);
             }
             RecordEvent::Read { client, first, count, back: true, .. } => {
                 return self.on_records_read(host, *client, *first, *count);
@@ -267,7 +267,7 @@ impl Check for AckedNeverLost {
             if let RecordEvent::ReadAllFailed { place } = event {
                 let partition = get_or_default(&mut self.partitions, place);
                 if view.is_recovery_overdue() {
-                    partition.excuse_unrecovered();
+                    partition.excuse_cluster_unrecovered();
                     return Ok(());
                 }
                 if partition
@@ -337,7 +337,7 @@ impl Check for AckedNeverLost {
         if view.is_recovery_overdue() {
             let unread =
                 self.partitions.values_mut().filter(|partition| !partition.is_read_finished);
-            unread.for_each(PartitionRecords::excuse_unrecovered);
+            unread.for_each(PartitionRecords::excuse_cluster_unrecovered);
             return Conclusion::Holds;
         }
         self.unread_partition = self.first_unread_partition();
@@ -427,7 +427,7 @@ mod tests {
     /// Client 7 sent records 0..20. Records 0..10 were acknowledged with acks=all and 10..15 with
     /// acks=1. The outcome of 15 is unknown, and 16 definitely failed. Client 8's record 3 was
     /// acknowledged with acks=all.
-    fn check_with_sent_records() -> AckedNeverLost {
+    fn fixture_with_sent_records() -> AckedNeverLost {
         let mut check = AckedNeverLost::default();
         let events = [
             sent_event(7, 0, 20),
@@ -444,7 +444,7 @@ mod tests {
     }
 
     fn run_check_after_setup(events: &[RecordEvent]) -> Result<(), String> {
-        let mut check = check_with_sent_records();
+        let mut check = fixture_with_sent_records();
         let result = events.iter().try_for_each(|event| check.on_client_event(9, event));
         result.map_err(|finding| finding.text)
     }
@@ -509,7 +509,7 @@ mod tests {
 
     #[test]
     fn every_reader_must_find_all_records() {
-        let mut check = check_with_sent_records();
+        let mut check = fixture_with_sent_records();
         for event in [read_back_event(7, 0, 10), read_back_event(8, 3, 1), read_all_event()] {
             check.on_client_event(9, &event).unwrap();
         }
@@ -543,7 +543,7 @@ mod tests {
 
     #[test]
     fn excused_partition_counts_its_lost_records() {
-        let mut check = check_with_sent_records();
+        let mut check = fixture_with_sent_records();
         assert_eq!(check.excused().map(|e| e.count), Some(0));
         get_or_default(&mut check.partitions, &test_partition()).loss_excuse = Some("of this test");
         check.on_client_event(9, &read_back_event(7, 0, 8)).unwrap();
@@ -569,8 +569,8 @@ mod tests {
 
     #[test]
     fn records_of_unrecovered_cluster_are_excused() {
-        let mut check = check_with_sent_records();
-        get_or_default(&mut check.partitions, &test_partition()).excuse_unrecovered();
+        let mut check = fixture_with_sent_records();
+        get_or_default(&mut check.partitions, &test_partition()).excuse_cluster_unrecovered();
         let excused = check.excused().expect("the check always reports a count");
         assert_eq!(excused.count, 11);
         assert!(excused.text.ends_with("11 in t-0, because the cluster had not recovered"));
@@ -580,7 +580,7 @@ mod tests {
 
     #[test]
     fn unread_partition_is_detected() {
-        let mut check = check_with_sent_records();
+        let mut check = fixture_with_sent_records();
         assert_eq!(check.first_unread_partition(), Some(test_partition()));
         let _ = check.on_client_event(9, &read_failed_event());
         assert!(check.first_unread_partition().is_none());

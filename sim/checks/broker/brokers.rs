@@ -14,11 +14,11 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures brokers: backpressure_refusals (batches rejected because the group commit queue \
      was busy or full); waits_expired (produce requests that timed out waiting for replicas); \
      watermark_note_p50, watermark_note_p99 (time that a request waited for a high watermark to \
@@ -50,7 +50,7 @@ struct BrokerMetrics {
     /// The start time of the load phase, and each node's count of spawned tasks at that time.
     tasks_at_load_start: Option<(Time, Vec<u64>)>,
     /// The duration of the load phase, and the most tasks that one node spawned during it.
-    spawns_during_load: Option<(Time, u64)>,
+    load_time_and_task_spawns: Option<(Time, u64)>,
 }
 
 impl BrokerMetrics {
@@ -92,8 +92,8 @@ impl BrokerMetrics {
             None => self.tasks_at_load_start = Some((at, tasks)),
             Some((began, before)) => {
                 let max = tasks.iter().zip(before).map(|(now, then)| now - then).max();
-                self.spawns_during_load =
-                    self.spawns_during_load.or(Some((at - began, max.unwrap_or(0))));
+                self.load_time_and_task_spawns =
+                    self.load_time_and_task_spawns.or(Some((at - began, max.unwrap_or(0))));
             }
         }
     }
@@ -110,8 +110,9 @@ impl BrokerMetrics {
         ];
         let wanted = [("watermark_note_p50", 500), ("watermark_note_p99", 990)];
         out.extend(quantile_metrics(&self.watermark_wait_times, &wanted));
-        let spawns =
-            self.spawns_during_load.map(|(lasted, spawned)| milli_rate_per_second(spawned, lasted));
+        let spawns = self
+            .load_time_and_task_spawns
+            .map(|(lasted, spawned)| milli_rate_per_second(spawned, lasted));
         out.extend(spawns.map(|value| metric("spawns_per_second", value, MetricUnit::Rate)));
         out.extend(
             self.max_recovery_time.map(|value| metric("recovery_time", value, MetricUnit::Time)),

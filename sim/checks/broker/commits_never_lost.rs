@@ -17,10 +17,10 @@ use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "an offset fetch never returns less than the consumer group's last acknowledged commit, even \
      after the final fault",
     make_without_argument::<CommitsNeverLost>,
@@ -38,21 +38,21 @@ struct CommitsNeverLost {
     in_flight_commits: BTreeMap<(usize, GroupPartition), OffsetCommit>,
     /// Commits that never got a response and may still be applied: their newest generation and
     /// lowest offset.
-    unanswered_commits: BTreeMap<GroupPartition, OffsetCommit>,
+    indeterminate_commits: BTreeMap<GroupPartition, OffsetCommit>,
     /// For each client's pending offset fetch, the offset that had been acknowledged when it was
     /// sent.
     acked_at_fetch: BTreeMap<(usize, GroupPartition), i64>,
     /// The number of acknowledged commits.
     acked_commit_count: u64,
     /// Whether any member has joined a group.
-    has_members: bool,
+    has_any_member_joined: bool,
     /// The committed offsets that no client has fetched since the read-back phase began.
     unfetched_commits: BTreeSet<GroupPartition>,
 }
 
 impl CommitsNeverLost {
     fn build_evidence(&self) -> CheckEvidence {
-        if !self.has_members {
+        if !self.has_any_member_joined {
             return CheckEvidence::default();
         }
         let evidence = CheckEvidence::default()
@@ -68,13 +68,14 @@ impl CommitsNeverLost {
 
     fn check_event(&mut self, host: usize, event: &GroupEvent) -> Result<(), String> {
         match event {
-            GroupEvent::Joins { .. } => self.has_members = true,
+            GroupEvent::Joins { .. } => self.has_any_member_joined = true,
             GroupEvent::Commits { place, group, generation, offset } => {
                 let key = (group.clone(), place.clone());
                 let sent =
                     self.in_flight_commits.insert((host, key.clone()), (*generation, *offset));
                 if let Some((generation, offset)) = sent {
-                    let late = self.unanswered_commits.entry(key).or_insert((generation, offset));
+                    let late =
+                        self.indeterminate_commits.entry(key).or_insert((generation, offset));
                     *late = (late.0.max(generation), late.1.min(offset));
                 }
             }
@@ -85,8 +86,8 @@ impl CommitsNeverLost {
                 let key = (group.clone(), place.clone());
                 self.acked_commit_count += 1;
                 self.in_flight_commits.remove(&(host, key.clone()));
-                if self.unanswered_commits.get(&key).is_some_and(|late| late.0 < *generation) {
-                    self.unanswered_commits.remove(&key);
+                if self.indeterminate_commits.get(&key).is_some_and(|late| late.0 < *generation) {
+                    self.indeterminate_commits.remove(&key);
                 }
                 // A later generation may resume from the offset to which a late commit moved the
                 // group back.
@@ -102,7 +103,7 @@ impl CommitsNeverLost {
             }
             GroupEvent::Found { place, group, offset } => {
                 let key = (group.clone(), place.clone());
-                let late = self.unanswered_commits.get(&key).map_or(i64::MAX, |late| late.1);
+                let late = self.indeterminate_commits.get(&key).map_or(i64::MAX, |late| late.1);
                 let Some(acked) = self.acked_at_fetch.remove(&(host, key)) else { return Ok(()) };
                 if *offset < acked.min(late) {
                     return Err(format!(

@@ -21,10 +21,10 @@ use crate::broker::in_sync::IsrTracker;
 use crate::broker::partition::{
     PerPartition, detect_history_reset, get_or_default, has_corrupted_disk,
 };
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "consumers read only records that are durable on every in-sync replica",
     make_without_argument::<ConsumerBelowHighWatermark>,
 );

@@ -16,10 +16,10 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk};
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "brokers delete records only below the high watermark, and deleted records never reappear",
     make_without_argument::<DeletedStaysDeleted>,
 );
@@ -109,7 +109,7 @@ impl Check for DeletedStaysDeleted {
 mod tests {
     use super::*;
     use crate::broker::in_sync::tests::{
-        log_start_event, log_truncated_event, test_partition, watermark_event,
+        log_start_moved_event, log_truncated_event, test_partition, watermark_event,
     };
 
     fn log_opened_event(start: i64, end: i64) -> BrokerEvent {
@@ -127,11 +127,11 @@ mod tests {
         run_check(&[
             log_opened_event(0, 0),
             watermark_event(1, 10),
-            log_start_event(5),
-            log_start_event(10),
+            log_start_moved_event(5),
+            log_start_moved_event(10),
         ])
         .unwrap();
-        let text = run_check(&[watermark_event(1, 10), log_start_event(11)]).unwrap_err();
+        let text = run_check(&[watermark_event(1, 10), log_start_moved_event(11)]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n1 deleted records before offset 11, but the high watermark is only 10"
@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn restart_must_not_restore_deleted_records() {
-        let after_deletion = |last| run_check(&[watermark_event(1, 10), log_start_event(8), last]);
+        let after_deletion =
+            |last| run_check(&[watermark_event(1, 10), log_start_moved_event(8), last]);
         after_deletion(log_opened_event(8, 20)).unwrap();
         after_deletion(log_opened_event(5, 5)).expect("the log lost its tail");
         assert_eq!(
@@ -149,13 +150,13 @@ mod tests {
         );
         run_check(&[
             watermark_event(1, 10),
-            log_start_event(8),
+            log_start_moved_event(8),
             log_truncated_event(6, 2),
             log_opened_event(6, 9),
         ])
         .expect("the log was truncated");
         let mut check = DeletedStaysDeleted::default();
-        for event in [watermark_event(1, 10), log_start_event(8), log_opened_event(0, 9)] {
+        for event in [watermark_event(1, 10), log_start_moved_event(8), log_opened_event(0, 9)] {
             check.check_event(0, &event, true).expect("the disk was corrupted");
         }
     }

@@ -17,10 +17,10 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "each leader epoch of a partition is started by one broker in one boot, epochs never \
      decrease, and a leader appends only in its own epoch",
     make_without_argument::<EpochMonotonic>,

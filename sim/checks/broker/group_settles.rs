@@ -16,10 +16,10 @@ use seed::event::KernelEvent;
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{eventually_check, make_without_argument};
+use crate::common::entry::{define_liveness_check, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const DEFINITION: CheckDefinition = eventually_check(
+pub const DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, and while clients keep running, the members of each consumer \
      group reach one generation in which every partition has an owner",
     make_without_argument::<GroupSettles>,
@@ -33,7 +33,7 @@ struct GroupMembers {
     /// Every partition that was ever assigned.
     known_partitions: BTreeSet<PartitionId>,
     /// The members that have been active since the heal.
-    active_since_heal: BTreeSet<usize>,
+    hosts_active_since_heal: BTreeSet<usize>,
     /// Whether the group has been stable at some point since the heal.
     has_stabilised: bool,
 }
@@ -49,7 +49,7 @@ impl GroupMembers {
             self.assignments.iter().filter(|(_, assignment)| has_partitions(assignment));
         !self.assignments.is_empty()
             && self.rebalance_blocker().is_none()
-            && owners.all(|(host, _)| self.active_since_heal.contains(host))
+            && owners.all(|(host, _)| self.hosts_active_since_heal.contains(host))
     }
 
     /// Returns the reason why the rebalance is incomplete, if it is.
@@ -85,7 +85,7 @@ impl GroupSettles {
         if let GroupEvent::Committed { group, .. } | GroupEvent::Found { group, .. } = event
             && let Some(members) = self.groups.get_mut(group)
         {
-            members.active_since_heal.insert(host);
+            members.hosts_active_since_heal.insert(host);
             members.has_stabilised |= self.is_healed && members.is_stable();
         }
         let (group, assignment) = match event {
@@ -99,7 +99,7 @@ impl GroupSettles {
         let members = self.groups.entry(group.clone()).or_default();
         match assignment {
             Some(assignment) => {
-                members.active_since_heal.insert(host);
+                members.hosts_active_since_heal.insert(host);
                 members
                     .known_partitions
                     .extend(assignment.iter().flat_map(|(_, places)| places.clone()));
@@ -113,7 +113,7 @@ impl GroupSettles {
     fn on_heal(&mut self) {
         self.is_healed = true;
         for members in self.groups.values_mut() {
-            members.active_since_heal.clear();
+            members.hosts_active_since_heal.clear();
         }
     }
 

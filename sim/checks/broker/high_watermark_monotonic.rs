@@ -17,10 +17,10 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "the high watermark that consumers see never decreases, even across leader changes and \
      restarts",
     make_without_argument::<HighWatermarkMonotonic>,
@@ -52,7 +52,7 @@ impl PartitionWatermarks {
     /// `is_response`, because fetch responses can be reordered but watermark updates cannot.
     fn check_exposed(
         &mut self,
-        host_of_max: usize,
+        host: usize,
         epoch: i32,
         end: i64,
         is_response: bool,
@@ -77,7 +77,7 @@ impl PartitionWatermarks {
                 range.min
             ));
         }
-        let new = WatermarkRange { min: end, max: end, host_of_max };
+        let new = WatermarkRange { min: end, max: end, host_of_max: host };
         let range = self.range_by_epoch.entry(epoch).or_insert(new);
         if !is_response && end < range.max {
             return Err(format!("it had already exposed {}", range.max));

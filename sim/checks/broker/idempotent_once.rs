@@ -20,10 +20,10 @@ use seed::registry::CheckDefinition;
 use crate::broker::offsets_unique_and_gapless::partition_of;
 use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
 use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "each record of an idempotent producer appears in its partition once, in the producer's order",
     make_without_argument::<IdempotentOnce>,
 );
@@ -111,7 +111,7 @@ impl IdempotentOnce {
             }
             RecordEvent::Failed { client, first, count, .. } => {
                 if let Some(records) = partition.records_by_client.get_mut(client) {
-                    records.abandoned.add(*first, *count);
+                    records.abandoned.add_range(*first, *count);
                 }
             }
             RecordEvent::Read { client, first, count, offset, .. }

@@ -164,7 +164,7 @@ pub(crate) mod tests {
     }
 
     /// The records before `start` are deleted.
-    pub(crate) fn log_start_event(start: i64) -> BrokerEvent {
+    pub(crate) fn log_start_moved_event(start: i64) -> BrokerEvent {
         BrokerEvent::LogStarts { place: test_partition(), start }
     }
 

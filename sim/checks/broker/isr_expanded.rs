@@ -12,10 +12,10 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::isr_shrunk::isr_resize_predicate;
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a replica that had fallen behind rejoined the ISR", |a| {
+    define_coverage_check("a replica that had fallen behind rejoined the ISR", |a| {
         event_counter::<BrokerEvent>(a, isr_expanded_predicate())
     });
 

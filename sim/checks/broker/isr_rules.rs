@@ -26,10 +26,10 @@ use crate::broker::partition::{
     EpochFloor, PerPartition, broker_id_of_host, detect_history_reset, format_broker_names,
     get_or_default, has_corrupted_disk, host_of_broker,
 };
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "acks=all waits for the whole ISR, which has at least min.insync.replicas members, and no \
      replica joins the ISR or becomes leader while it lacks records visible to consumers; \
      `unclean` in parentheses allows unclean leader elections",

@@ -13,10 +13,10 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a leader removed a replica from the ISR", |a| {
+    define_coverage_check("a leader removed a replica from the ISR", |a| {
         event_counter::<BrokerEvent>(a, isr_shrunk_predicate())
     });
 

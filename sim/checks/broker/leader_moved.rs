@@ -10,10 +10,10 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a partition's leadership moved to another broker", |a| {
+    define_coverage_check("a partition's leadership moved to another broker", |a| {
         event_counter::<BrokerEvent>(a, leader_move_predicate())
     });
 

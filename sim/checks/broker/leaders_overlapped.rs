@@ -14,10 +14,10 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 use crate::common::node::termination_cause;
 
-pub const DEFINITION: CheckDefinition = sometimes_check(
+pub const DEFINITION: CheckDefinition = define_coverage_check(
     "two brokers considered themselves leader of a partition at the same time",
     |a| event_counter::<BrokerEvent>(a, leader_overlap_predicate()),
 );

@@ -17,12 +17,12 @@ use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::broker::flow::InFlightTracker;
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 
 /// The allowed difference between the two sides, in thousandths of the left side.
 const TOLERANCE_PER_MILLE: u64 = 50;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "the mean number of records in flight equals their rate times their latency, within 5%",
     make_without_argument::<LittlesLaw>,
 );

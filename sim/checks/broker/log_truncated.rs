@@ -9,10 +9,10 @@ use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a replica truncated records that its leader does not have", |a| {
+    define_coverage_check("a replica truncated records that its leader does not have", |a| {
         event_counter::<BrokerEvent>(a, is_truncation)
     });
 

@@ -16,10 +16,10 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "only a leader acknowledges records, and every later leader starts with all records that \
      were acknowledged with acks=all",
     make_without_argument::<NoAckAfterEpochEnd>,

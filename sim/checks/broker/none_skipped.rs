@@ -17,9 +17,9 @@ use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::broker::readers::ProcessedOffsets;
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a consumer group processes every record before it commits an offset past it",
     make_without_argument::<NoneSkipped>,
 );

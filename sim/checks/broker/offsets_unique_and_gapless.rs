@@ -20,10 +20,10 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
 use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "each offset of a partition is assigned to exactly one record, and no offset is skipped",
     make_without_argument::<OffsetsUniqueAndGapless>,
 );
@@ -111,7 +111,7 @@ impl PartitionOffsets {
             }
             RecordEvent::Read { client, first, count, offset, back, .. } => {
                 if let (true, Ok(offset)) = (*back, u64::try_from(*offset)) {
-                    self.read_back_by_host.entry(host).or_default().add(offset, *count);
+                    self.read_back_by_host.entry(host).or_default().add_range(offset, *count);
                 }
                 self.record_offsets(*client, *first, *count, *offset)
             }
@@ -182,7 +182,8 @@ mod tests {
 
     use super::*;
     use crate::broker::in_sync::tests::{
-        appended_event, log_opened_event, log_start_event, log_truncated_event, test_partition,
+        appended_event, log_opened_event, log_start_moved_event, log_truncated_event,
+        test_partition,
     };
 
     fn run_check(events: &[(usize, &dyn Event)]) -> Result<(), String> {
@@ -213,7 +214,7 @@ mod tests {
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
     }
 
-    fn read_all_event(end: i64) -> RecordEvent {
+    fn read_back_done_event(end: i64) -> RecordEvent {
         RecordEvent::ReadAll { place: test_partition(), start: 0, end }
     }
 
@@ -240,7 +241,7 @@ mod tests {
         let run = |start| {
             run_check(&[
                 (0, &log_opened_event(10)),
-                (0, &log_start_event(start)),
+                (0, &log_start_moved_event(start)),
                 (0, &appended_event(1, 20, 24, 7)),
             ])
         };
@@ -290,20 +291,21 @@ mod tests {
         run_check(&[
             (6, &read_event(5, 7, 2, 0, true)),
             (6, &read_event(4, 0, 3, 2, true)),
-            (6, &read_all_event(5)),
+            (6, &read_back_done_event(5)),
         ])
         .unwrap();
         let hole = run_check(&[
             (6, &read_event(5, 7, 2, 0, true)),
             (6, &read_event(4, 1, 2, 3, true)),
-            (6, &read_all_event(5)),
+            (6, &read_back_done_event(5)),
         ]);
         assert_eq!(hole.unwrap_err(), "t-0: offset 2 of 0..5 has no record");
         assert!(
-            run_check(&[(6, &read_event(5, 7, 2, 0, true)), (7, &read_all_event(2))]).is_err(),
+            run_check(&[(6, &read_event(5, 7, 2, 0, true)), (7, &read_back_done_event(2))])
+                .is_err(),
             "a different host read the records"
         );
-        run_check(&[(6, &read_all_event(0))]).expect("the partition is empty");
+        run_check(&[(6, &read_back_done_event(0))]).expect("the partition is empty");
     }
 
     #[test]

@@ -13,9 +13,9 @@ use broker::event::GroupEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "an offset commit is rejected if the consumer sent it after its group had started a later \
      generation",
     make_without_argument::<OldGenerationFenced>,

@@ -13,9 +13,9 @@ use broker::event::GroupEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "no partition is assigned to two members in the same generation of a consumer group",
     make_without_argument::<OneOwnerPerGeneration>,
 );

@@ -11,9 +11,9 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::PerPartition;
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures consumer groups: generations; records_consumed; records_doubled (records processed \
      more than once); commits_refused",
     make_without_argument::<GroupMetrics>,

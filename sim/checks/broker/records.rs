@@ -14,10 +14,10 @@ use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::broker::flow::InFlightTracker;
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::statistics::milli_rate_per_second;
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures producers: records_acked, records_failed, records_unfinished; record_rate \
      (acknowledged records per second of load); record_p50, record_p99, record_max, record_mean \
      (latency from submission to acknowledgement); batch_records_mean (records per batch); \
@@ -29,7 +29,7 @@ pub const DEFINITION: CheckDefinition = metric_group(
 
 #[derive(Default)]
 struct ProducerMetrics {
-    flow: InFlightTracker,
+    in_flight: InFlightTracker,
     /// Records that applications submitted during the load.
     records_submitted: u64,
     /// Records that consumers read, excluding the read-back.
@@ -107,13 +107,13 @@ impl Check for ProducerMetrics {
     hears!(KernelEvent, RecordEvent, ProducerEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.flow.observe(fact, view);
+        self.in_flight.observe(fact, view);
         if let Some(RecordEvent::Read { count, back: false, .. }) = fact.get() {
             self.records_read += count;
         }
-        match fact.get().filter(|_| self.flow.is_load_running()) {
+        match fact.get().filter(|_| self.in_flight.is_load_running()) {
             Some(ProducerEvent::Submitted { count }) => self.records_submitted += count,
-            Some(ProducerEvent::DroppedByShrinking { count }) => {
+            Some(ProducerEvent::OmittedByShrunkPlan { count }) => {
                 self.records_submitted = self.records_submitted.saturating_sub(*count);
             }
             _ => {}
@@ -122,7 +122,7 @@ impl Check for ProducerMetrics {
     }
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
-        let mut out = producer_metrics(&self.flow, self.records_submitted, view.now());
+        let mut out = producer_metrics(&self.in_flight, self.records_submitted, view.now());
         let read =
             Measure { name: "records_read", value: self.records_read, unit: MetricUnit::Count };
         out.extend((self.records_read > 0).then_some(read));

@@ -10,12 +10,12 @@ use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
-    sometimes_check("a resent batch was acknowledged without being written a second time", |a| {
-        event_counter::<BrokerEvent>(a, is_duplicate_ack)
-    });
+pub const DEFINITION: CheckDefinition = define_coverage_check(
+    "a resent batch was acknowledged without being written a second time",
+    |a| event_counter::<BrokerEvent>(a, is_duplicate_ack),
+);
 
 fn is_duplicate_ack(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(BrokerEvent::Acked { repeated: true, .. }))

@@ -19,10 +19,10 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "below the high watermark all replicas hold the same batches, and no replica truncates them",
     make_without_argument::<ReplicasEqualBelowHighWatermark>,
 );
@@ -240,7 +240,8 @@ impl Check for ReplicasEqualBelowHighWatermark {
 mod tests {
     use super::*;
     use crate::broker::in_sync::tests::{
-        appended_event, log_opened_event, log_start_event, log_truncated_event, watermark_event,
+        appended_event, log_opened_event, log_start_moved_event, log_truncated_event,
+        watermark_event,
     };
 
     fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
@@ -284,7 +285,7 @@ mod tests {
         let late = |crc| {
             run_check_after_setup(&[
                 (0, watermark_event(1, 10)),
-                (2, log_start_event(5)),
+                (2, log_start_moved_event(5)),
                 (2, appended_event(1, 5, 9, crc)),
                 (2, watermark_event(1, 10)),
             ])
@@ -292,7 +293,7 @@ mod tests {
         late(8).unwrap();
         assert!(late(9).unwrap_err().contains("a different checksum"));
         run_check_after_setup(&[
-            (1, log_start_event(3)),
+            (1, log_start_moved_event(3)),
             (0, watermark_event(1, 10)),
             (1, appended_event(1, 5, 9, 8)),
             (1, watermark_event(1, 10)),

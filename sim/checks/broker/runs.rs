@@ -47,7 +47,7 @@ impl<T> RangeRun<T> {
 
     /// Returns the first key and the length of the part of the run whose values are at least
     /// `value`.
-    fn keys_from_value(&self, value: u64) -> (u64, u64) {
+    fn keys_with_value_at_least(&self, value: u64) -> (u64, u64) {
         let before = value.saturating_sub(self.first_value).min(self.len);
         (self.first_key + before, self.len - before)
     }
@@ -162,7 +162,7 @@ pub(crate) type RangeSet = RangeMap<()>;
 
 impl RangeMap<()> {
     /// Adds `first..first + len` to the set.
-    pub(crate) fn add(&mut self, first_key: u64, len: u64) {
+    pub(crate) fn add_range(&mut self, first_key: u64, len: u64) {
         self.insert(RangeRun { first_key, len, first_value: first_key, tag: () })
             .expect("a set maps each key to itself, so it has no conflicts");
     }
@@ -176,7 +176,7 @@ impl RangeMap<()> {
     ) -> (Option<u64>, u64) {
         let empty = RangeSet::default();
         let set = set.unwrap_or(&empty);
-        let runs = || self.iter().map(|run| run.keys_from_value(min_value));
+        let runs = || self.iter().map(|run| run.keys_with_value_at_least(min_value));
         let first = runs().find_map(|(first, len)| set.first_missing(first, len));
         (first, runs().map(|(first, len)| set.count_missing(first, len)).sum())
     }
@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn suffix_starts_at_any_value() {
-        let suffixes =
-            [0, 100, 103, 104, 200].map(|value| range_run(7, 4, 100).keys_from_value(value));
+        let suffixes = [0, 100, 103, 104, 200]
+            .map(|value| range_run(7, 4, 100).keys_with_value_at_least(value));
         assert_eq!(suffixes, [(7, 4), (7, 4), (10, 1), (11, 0), (11, 0)]);
     }
 

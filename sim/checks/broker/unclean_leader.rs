@@ -10,10 +10,10 @@ use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("an out-of-sync replica became the leader of a partition", |a| {
+    define_coverage_check("an out-of-sync replica became the leader of a partition", |a| {
         event_counter::<BrokerEvent>(a, is_unclean_election)
     });
 

@@ -11,7 +11,7 @@ use crate::common::phase::starts_phase;
 
 struct EventCounter<S> {
     event_types: &'static [TypeId],
-    ignores: fn(&dyn Event) -> bool,
+    is_ignored_fn: fn(&dyn Event) -> bool,
     predicate: S,
     /// Whether the final fault has begun. Later events result from neither a planned fault nor the
     /// workload.
@@ -38,7 +38,7 @@ pub(crate) fn event_counter_except<E: Event>(
     let event_types = const { &[TypeId::of::<KernelEvent>(), TypeId::of::<E>()] };
     Ok(Box::new(EventCounter {
         event_types,
-        ignores,
+        is_ignored_fn: ignores,
         predicate,
         is_after_final_fault: false,
         count: 0,
@@ -58,7 +58,7 @@ impl<S: FnMut(&ObservedEvent<'_>) -> bool + Send> Check for EventCounter<S> {
     }
 
     fn ignores(&self, event: &dyn Event) -> bool {
-        (self.ignores)(event)
+        (self.is_ignored_fn)(event)
     }
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
@@ -82,7 +82,7 @@ pub(crate) mod tests {
     ) -> u64 {
         let mut counter = EventCounter {
             event_types: &[],
-            ignores: |_| false,
+            is_ignored_fn: |_| false,
             predicate,
             is_after_final_fault: false,
             count: 0,

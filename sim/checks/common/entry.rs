@@ -14,22 +14,22 @@ const fn unnamed_definition(
 }
 
 /// An invariant: it must hold at every moment.
-pub(crate) const fn always_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
+pub(crate) const fn define_invariant(about: &'static str, make: MakeCheck) -> CheckDefinition {
     unnamed_definition(PropertyKind::Always, about, make)
 }
 
 /// A liveness property: it must eventually hold after all faults are healed.
-pub(crate) const fn eventually_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
+pub(crate) const fn define_liveness_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
     unnamed_definition(PropertyKind::Eventually, about, make)
 }
 
 /// A situation that some runs of a sweep should reach.
-pub(crate) const fn sometimes_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
+pub(crate) const fn define_coverage_check(about: &'static str, make: MakeCheck) -> CheckDefinition {
     unnamed_definition(PropertyKind::Sometimes, about, make)
 }
 
 /// A group of metrics that every run collects.
-pub(crate) const fn metric_group(about: &'static str, make: MakeCheck) -> CheckDefinition {
+pub(crate) const fn define_metric_group(about: &'static str, make: MakeCheck) -> CheckDefinition {
     unnamed_definition(PropertyKind::Measures, about, make)
 }
 

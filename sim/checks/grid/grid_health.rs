@@ -13,9 +13,9 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures health: 3 (excellent), 2 (good) or 1 (poor), by the rules of the report \
      `datastreamer`",
     make_without_argument::<GridHealth>,
@@ -25,43 +25,43 @@ pub const DEFINITION: CheckDefinition = metric_group(
 const GOOD_GRADE_FAILURES_MAX: u64 = 100;
 /// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY_BYTES` bytes of
 /// memory.
-const CHECKPOINT_SPEED_MIN: u64 = 10_000_000;
+const CHECKPOINT_BYTES_PER_SEC_MIN: u64 = 10_000_000;
 const REFERENCE_MEMORY_BYTES: u64 = 130_048 * 16 * 1024;
 
 #[derive(Default)]
 struct GridHealth {
     has_grid_events: bool,
     /// The size of a node's memory, in pages.
-    memory_pages: u64,
-    lease_failures: u64,
+    memory_page_count: u64,
+    failed_lease_updates: u64,
     /// Whether any lease update had an unknown outcome.
     has_unknown_lease_update: bool,
     repeated_appends: u64,
-    checkpoints: u64,
-    slow_checkpoints: u64,
+    checkpoint_count: u64,
+    slow_checkpoint_count: u64,
 }
 
 impl GridHealth {
     fn record(&mut self, event: &GridEvent) {
         self.has_grid_events = true;
         match event {
-            GridEvent::LeaseOutdated => self.lease_failures += 1,
+            GridEvent::LeaseOutdated => self.failed_lease_updates += 1,
             GridEvent::LeaseFailed => self.has_unknown_lease_update = true,
-            GridEvent::CheckpointStarted { memory, .. } => self.memory_pages = *memory,
+            GridEvent::CheckpointStarted { memory, .. } => self.memory_page_count = *memory,
             GridEvent::CheckpointFinished { pages, total_ns, .. } => {
-                let threshold = u128::from(CHECKPOINT_SPEED_MIN) * u128::from(*total_ns);
+                let threshold = u128::from(CHECKPOINT_BYTES_PER_SEC_MIN) * u128::from(*total_ns);
                 let bytes = u128::from(*pages) * u128::from(REFERENCE_MEMORY_BYTES)
-                    / u128::from(self.memory_pages.max(1));
-                self.checkpoints += 1;
-                self.slow_checkpoints += u64::from(bytes * 1_000_000_000 < threshold);
+                    / u128::from(self.memory_page_count.max(1));
+                self.checkpoint_count += 1;
+                self.slow_checkpoint_count += u64::from(bytes * 1_000_000_000 < threshold);
             }
             _ => {}
         }
     }
 
     fn grade(&self) -> u64 {
-        let slow = self.slow_checkpoints * 2 > self.checkpoints;
-        match self.lease_failures {
+        let slow = self.slow_checkpoint_count * 2 > self.checkpoint_count;
+        match self.failed_lease_updates {
             _ if slow
                 || self.has_unknown_lease_update
                 || self.repeated_appends > GOOD_GRADE_FAILURES_MAX =>

@@ -11,9 +11,9 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures the grid's leases: lease_failures, lease_slow, lease_update_max, leases_expired, \
      primary_changes, peers_unavailable, appends_repeated, warnings",
     make_without_argument::<GridLeaseMetrics>,
@@ -27,7 +27,7 @@ struct GridLeaseMetrics {
     longest_update: Time,
     expired_leases: u64,
     primary_changes: u64,
-    peers_unavailable: u64,
+    peers_unavailable_warnings: u64,
     repeated_appends: u64,
     warnings: u64,
 }
@@ -54,7 +54,7 @@ impl GridLeaseMetrics {
             GridEvent::LeaseSlow { .. } => self.slow_updates += 1,
             GridEvent::LeaseExpired { .. } => self.expired_leases += 1,
             GridEvent::PrimaryChanged { .. } => self.primary_changes += 1,
-            GridEvent::PeersUnavailable { .. } => self.peers_unavailable += 1,
+            GridEvent::PeersUnavailable { .. } => self.peers_unavailable_warnings += 1,
             _ => {}
         }
     }
@@ -71,7 +71,7 @@ impl GridLeaseMetrics {
             },
             count("leases_expired", self.expired_leases),
             count("primary_changes", self.primary_changes),
-            count("peers_unavailable", self.peers_unavailable),
+            count("peers_unavailable", self.peers_unavailable_warnings),
             count("appends_repeated", self.repeated_appends),
             count("warnings", self.warnings),
         ]

@@ -10,9 +10,9 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures the grid's page memory: checkpoints_min, checkpoints_max, log_flushes_min, \
      log_flushes_max (per node); checkpoint_pages_min, checkpoint_pages_max, checkpoint_max, \
      checkpoint_speed_min, checkpoint_speed_max (over all checkpoints); checkpoint_slowest_min, \
@@ -23,10 +23,10 @@ pub const DEFINITION: CheckDefinition = metric_group(
 const PAGE_BYTES: u64 = 16 * 1024;
 
 #[derive(Default)]
-struct NodeCheckpointStats {
-    checkpoints: u64,
+struct NodePersistenceStats {
+    checkpoint_count: u64,
     longest_checkpoint: Time,
-    log_flushes: u64,
+    log_flush_count: u64,
 }
 
 /// A finished checkpoint.
@@ -46,9 +46,9 @@ impl FinishedCheckpoint {
 
 #[derive(Default)]
 struct PageMemoryMetrics {
-    nodes: BTreeMap<usize, NodeCheckpointStats>,
+    nodes: BTreeMap<usize, NodePersistenceStats>,
     checkpoints: Vec<FinishedCheckpoint>,
-    page_replacements: u64,
+    page_replacement_starts: u64,
     throttlings: u64,
 }
 
@@ -57,7 +57,7 @@ impl PageMemoryMetrics {
         let node = self.nodes.entry(host).or_default();
         match event {
             GridEvent::CheckpointFinished { pages, sync_ns, total_ns, .. } => {
-                node.checkpoints += 1;
+                node.checkpoint_count += 1;
                 node.longest_checkpoint = node.longest_checkpoint.max(*total_ns);
                 self.checkpoints.push(FinishedCheckpoint {
                     pages: *pages,
@@ -65,8 +65,8 @@ impl PageMemoryMetrics {
                     total_time: *total_ns,
                 });
             }
-            GridEvent::LogFlushed { .. } => node.log_flushes += 1,
-            GridEvent::ReplacementStarted => self.page_replacements += 1,
+            GridEvent::LogFlushed { .. } => node.log_flush_count += 1,
+            GridEvent::ReplacementStarted => self.page_replacement_starts += 1,
             GridEvent::Throttled { .. } => self.throttlings += 1,
             _ => {}
         }
@@ -75,7 +75,7 @@ impl PageMemoryMetrics {
     fn metrics(&self) -> Vec<Measure> {
         let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            metric("page_replacements", self.page_replacements, MetricUnit::Count),
+            metric("page_replacements", self.page_replacement_starts, MetricUnit::Count),
             metric("throttlings", self.throttlings, MetricUnit::Count),
         ];
         let mut range = |names: [&'static str; 2], unit, values: &mut dyn Iterator<Item = u64>| {
@@ -87,9 +87,9 @@ impl PageMemoryMetrics {
         };
         let nodes = self.nodes.values();
         let done = self.checkpoints.iter();
-        let checkpoints = &mut nodes.clone().map(|n| n.checkpoints);
+        let checkpoints = &mut nodes.clone().map(|n| n.checkpoint_count);
         range(["checkpoints_min", "checkpoints_max"], MetricUnit::Count, checkpoints);
-        let flushes = &mut nodes.map(|n| n.log_flushes);
+        let flushes = &mut nodes.map(|n| n.log_flush_count);
         range(["log_flushes_min", "log_flushes_max"], MetricUnit::Count, flushes);
         let pages = &mut done.clone().map(|d| d.pages);
         range(["checkpoint_pages_min", "checkpoint_pages_max"], MetricUnit::Count, pages);

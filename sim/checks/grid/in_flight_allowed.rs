@@ -7,9 +7,9 @@ use grid::stream::LoadClientEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a streaming client never has more rows in flight than its settings allow",
     make_without_argument::<RowsInFlightBounded>,
 );

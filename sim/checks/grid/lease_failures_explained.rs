@@ -20,12 +20,12 @@ use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 
 /// The default interval between runs of the lease updater.
 pub(crate) const DEFAULT_UPDATE_INTERVAL_NS: u64 = 500_000_000;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "one lease update fails for every 500 ms (or the interval in parentheses) that a successful \
      update spent waiting for its response",
     make_check,
@@ -44,9 +44,9 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
 #[derive(Clone, Copy, Debug)]
 struct LeaseUpdate {
     host: usize,
-    start: Time,
+    started_at: Time,
     /// When the response arrived or the update was known to have succeeded, whichever is later.
-    end: Time,
+    ended_at: Time,
     /// The time until the node saw the updated leases, or `None` if the update failed.
     visible_after_ns: Option<u64>,
     /// Whether the outcome is unknown.
@@ -69,10 +69,10 @@ fn success_intervals(updates: &[LeaseUpdate]) -> Vec<[Time; 2]> {
     let mut intervals = Vec::new();
     for (n, update) in updates.iter().enumerate() {
         let Some(known_ns) = update.visible_after_ns else { continue };
-        let since = updates[..n].iter().rev().take_while(|other| other.start >= last_visible);
-        let pending = since.filter(|other| other.end >= update.start).last();
-        intervals.push([pending.unwrap_or(update).start, update.start + known_ns]);
-        last_visible = last_visible.max(update.start + known_ns);
+        let since = updates[..n].iter().rev().take_while(|other| other.started_at >= last_visible);
+        let pending = since.filter(|other| other.ended_at >= update.started_at).last();
+        intervals.push([pending.unwrap_or(update).started_at, update.started_at + known_ns]);
+        last_visible = last_visible.max(update.started_at + known_ns);
     }
     intervals
 }
@@ -97,8 +97,8 @@ impl LeaseFailuresExplained {
         let to = from + took_ns.max(known_ns.unwrap_or(0));
         self.updates.push(LeaseUpdate {
             host,
-            start: from,
-            end: to,
+            started_at: from,
+            ended_at: to,
             visible_after_ns: known_ns,
             is_outcome_unknown: false,
         });
@@ -107,15 +107,16 @@ impl LeaseFailuresExplained {
     /// Returns the updates of the stalls that can be checked, sorted by start time.
     fn checkable_updates(&self) -> Vec<LeaseUpdate> {
         let mut updates = self.updates.clone();
-        updates.sort_by_key(|update| update.start);
+        updates.sort_by_key(|update| update.started_at);
         let mut end = 0;
         let mut start = 0;
         let mut checkable = Vec::new();
         while start < updates.len() {
             let before = end;
             let mut next = start;
-            while updates.get(next).is_some_and(|update| next == start || update.start <= end) {
-                end = end.max(updates[next].end);
+            while updates.get(next).is_some_and(|update| next == start || update.started_at <= end)
+            {
+                end = end.max(updates[next].ended_at);
                 next += 1;
             }
             let stall = &updates[start..next];
@@ -182,7 +183,7 @@ mod tests {
 
     const MS: Time = 1_000_000;
 
-    fn empty_check() -> LeaseFailuresExplained {
+    fn empty_fixture() -> LeaseFailuresExplained {
         LeaseFailuresExplained {
             update_interval_ns: DEFAULT_UPDATE_INTERVAL_NS,
             ..LeaseFailuresExplained::default()
@@ -190,8 +191,8 @@ mod tests {
     }
 
     /// Builds a check from updates given as (start in ms, duration in ms, whether it succeeded).
-    fn check_with_updates(updates: &[(u64, u64, bool)]) -> LeaseFailuresExplained {
-        let mut check = empty_check();
+    fn fixture_with_updates(updates: &[(u64, u64, bool)]) -> LeaseFailuresExplained {
+        let mut check = empty_fixture();
         for (at, took, succeeded) in updates {
             let took = took * MS;
             check.record_update(2, at * MS, took, succeeded.then_some(took));
@@ -202,15 +203,15 @@ mod tests {
     #[test]
     fn each_half_second_of_stall_causes_one_failure() {
         let stall = [(0, 1_200, true), (500, 700, false), (1_000, 200, false), (9_000, 20, true)];
-        assert!(check_with_updates(&stall).check_failure_count().is_ok());
-        assert!(check_with_updates(&stall[1..]).check_failure_count().is_err());
+        assert!(fixture_with_updates(&stall).check_failure_count().is_ok());
+        assert!(fixture_with_updates(&stall[1..]).check_failure_count().is_err());
         assert!(
-            check_with_updates(&[(0, 1_200, true), (500, 700, false)])
+            fixture_with_updates(&[(0, 1_200, true), (500, 700, false)])
                 .check_failure_count()
                 .is_err()
         );
         assert!(
-            check_with_updates(&[(0, 20, true), (500, 20, false)]).check_failure_count().is_err()
+            fixture_with_updates(&[(0, 20, true), (500, 20, false)]).check_failure_count().is_err()
         );
     }
 
@@ -218,11 +219,11 @@ mod tests {
     fn later_request_may_succeed_first() {
         let first = [(0, 1_200, true), (500, 900, false), (1_000, 5_200, false)];
         let then = [(5_000, 1_300, false), (5_500, 900, false), (6_000, 300, true)];
-        assert!(check_with_updates(&[first, then].concat()).check_failure_count().is_ok());
+        assert!(fixture_with_updates(&[first, then].concat()).check_failure_count().is_ok());
         // This update fails before the successful one starts, so nothing explains it.
         let mut wrong = then;
         wrong[0].1 = 20;
-        assert!(check_with_updates(&[first, wrong].concat()).check_failure_count().is_err());
+        assert!(fixture_with_updates(&[first, wrong].concat()).check_failure_count().is_err());
     }
 
     #[test]
@@ -235,17 +236,17 @@ mod tests {
     fn only_stalls_with_uncertain_outcome_are_skipped() {
         // One unexplained failure, followed by a stall with the expected failure.
         let updates = [(1_000, 20, false), (5_000, 700, true), (5_500, 200, false)];
-        assert!(check_with_updates(&updates).check_failure_count().is_err());
-        let mut unknown = check_with_updates(&updates);
+        assert!(fixture_with_updates(&updates).check_failure_count().is_err());
+        let mut unknown = fixture_with_updates(&updates);
         unknown.updates[0].is_outcome_unknown = true;
         assert!(unknown.check_failure_count().is_ok() && unknown.checkable_updates().len() == 2);
-        let mut with_election = check_with_updates(&updates);
+        let mut with_election = fixture_with_updates(&updates);
         with_election.election_times.push(900 * MS);
         assert!(
             with_election.check_failure_count().is_ok()
                 && with_election.checkable_updates().len() == 2
         );
-        let mut wrong = check_with_updates(&[(1_000, 20, false), (5_000, 20, false)]);
+        let mut wrong = fixture_with_updates(&[(1_000, 20, false), (5_000, 20, false)]);
         wrong.election_times.push(900 * MS);
         assert!(wrong.check_failure_count().is_err());
     }

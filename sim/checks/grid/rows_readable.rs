@@ -11,9 +11,9 @@ use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "the table contains all rows of acknowledged batches, and no rows that were never sent",
     make_without_argument::<RowsReadable>,
 );
@@ -31,9 +31,9 @@ struct RowsReadable {
 struct PartitionRowCounts {
     acked: u64,
     /// Acknowledged before the last attempt to read the partition.
-    read_back_attempted: u64,
+    acked_at_last_read_attempt: u64,
     /// Acknowledged before the last successful read.
-    read_back: u64,
+    acked_at_last_read: u64,
 }
 
 impl RowsReadable {
@@ -44,12 +44,12 @@ impl RowsReadable {
             }
             LoadClientEvent::Compared { partition, .. } => {
                 let rows = self.partitions.entry(*partition).or_default();
-                rows.read_back_attempted = rows.acked;
-                rows.read_back = rows.acked;
+                rows.acked_at_last_read_attempt = rows.acked;
+                rows.acked_at_last_read = rows.acked;
             }
             LoadClientEvent::Unread { partition } => {
                 let rows = self.partitions.entry(*partition).or_default();
-                rows.read_back_attempted = rows.acked;
+                rows.acked_at_last_read_attempt = rows.acked;
             }
             _ => {}
         }
@@ -59,11 +59,11 @@ impl RowsReadable {
         let sum =
             |of: fn(&PartitionRowCounts) -> u64| self.partitions.values().map(of).sum::<u64>();
         let acked = sum(|rows| rows.acked);
-        let compared = sum(|rows| rows.read_back);
+        let compared = sum(|rows| rows.acked_at_last_read);
         let evidence = CheckEvidence::default()
             .with_count(acked, "rows acknowledged")
             .with_count(compared, "rows read back");
-        let untried = acked - sum(|rows| rows.read_back_attempted);
+        let untried = acked - sum(|rows| rows.acked_at_last_read_attempt);
         if untried == 0 && acked > 0 && compared == 0 {
             return evidence.with_vacuity_reason(format!(
                 "none of the {acked} acknowledged rows could be read back"
@@ -96,11 +96,11 @@ impl RowsReadable {
             }
             _ => {}
         }
-        check_compared_rows(host, event)
+        check_row_comparison(host, event)
     }
 }
 
-fn check_compared_rows(host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
+fn check_row_comparison(host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
     let LoadClientEvent::Compared { partition, rows, missing, strange } = event else {
         return Ok(());
     };
@@ -139,10 +139,10 @@ mod tests {
             missing,
             strange,
         };
-        check_compared_rows(5, &compared(0, 0)).unwrap();
+        check_row_comparison(5, &compared(0, 0)).unwrap();
         assert!(
-            check_compared_rows(5, &compared(1, 0)).is_err()
-                && check_compared_rows(5, &compared(0, 1)).is_err()
+            check_row_comparison(5, &compared(1, 0)).is_err()
+                && check_row_comparison(5, &compared(0, 1)).is_err()
         );
         let mut check = RowsReadable::default();
         check.check_event(5, &LoadClientEvent::Unread { partition: 1 }).unwrap();

@@ -10,11 +10,11 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::starts_phase;
 use crate::common::statistics::milli_rate_per_second;
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures a streaming client: load_time, stream_time, rows_loaded, row_rate, \
      stream_in_flight_max, completions_cv, batches_failed, batches_repeated, rows_acked, \
      rows_unacked",
@@ -29,7 +29,7 @@ struct StreamerMetrics {
     load_began_at: Time,
     stream_ended_at: Option<Time>,
     load_end_and_rows: Option<(Time, u64)>,
-    row_bytes: u64,
+    bytes_per_row: u64,
     rows_in_flight_max: u64,
     /// The number of completed rows in each time bucket.
     completed_rows_by_bucket: BTreeMap<Time, u64>,
@@ -43,7 +43,7 @@ struct StreamerMetrics {
 impl StreamerMetrics {
     fn record(&mut self, at: Time, event: &LoadClientEvent) {
         match event {
-            LoadClientEvent::Began { row_bytes } => self.row_bytes = *row_bytes,
+            LoadClientEvent::Began { row_bytes } => self.bytes_per_row = *row_bytes,
             LoadClientEvent::Enlisted { rows, in_flight, .. } => {
                 self.rows_batched += rows;
                 self.rows_in_flight_max = self.rows_in_flight_max.max(*in_flight)
@@ -80,7 +80,7 @@ impl StreamerMetrics {
         let mut out = vec![
             metric(
                 "stream_in_flight_max",
-                self.rows_in_flight_max * self.row_bytes,
+                self.rows_in_flight_max * self.bytes_per_row,
                 MetricUnit::Bytes,
             ),
             metric("batches_failed", self.batches_failed, MetricUnit::Count),

@@ -10,10 +10,10 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{eventually_check, make_without_argument};
+use crate::common::entry::{define_liveness_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = eventually_check(
+pub const DEFINITION: CheckDefinition = define_liveness_check(
     "a streaming client eventually loads all its rows into the table",
     make_without_argument::<TableLoaded>,
 );

@@ -9,10 +9,10 @@ use grid::event::GridEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a node warns at most once per boot that a single-replica group is unavailable",
     make_without_argument::<UnavailableWarnedOnce>,
 );

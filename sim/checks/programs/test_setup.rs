@@ -14,10 +14,10 @@ use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::generic::client::history::ClientHistory;
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "has no metrics; detects client output that cannot be checked, and setups in which no client \
      succeeds",
     make_without_argument::<SetupMistakeDetector>,
@@ -58,13 +58,13 @@ struct SetupMistakeDetector {
     hosts: BTreeMap<usize, HostDiagnostics>,
     /// The hosts of the clients that report a history, and whether each is reading back.
     is_reading_back_by_client: BTreeMap<usize, bool>,
-    writes: AttemptCounts,
-    reads: AttemptCounts,
+    write_attempts: AttemptCounts,
+    read_attempts: AttemptCounts,
     read_back_op_count: u64,
     /// Commands that exited during the load.
-    load_commands: AttemptCounts,
+    load_command_attempts: AttemptCounts,
     /// Commands that exited after the final fault.
-    read_back_commands: AttemptCounts,
+    read_back_command_attempts: AttemptCounts,
     /// Whether the run has something that this check cannot assess: clients that are not programs,
     /// or a failed node that is not a program.
     is_out_of_scope: bool,
@@ -138,7 +138,11 @@ impl SetupMistakeDetector {
         let mut count = |request: &Request, is_new: bool, kind: JepsenEventType| {
             self.read_back_op_count += u64::from(is_final && is_new);
             if !is_final {
-                let attempts = if request.is_read() { &mut self.reads } else { &mut self.writes };
+                let attempts = if request.is_read() {
+                    &mut self.read_attempts
+                } else {
+                    &mut self.write_attempts
+                };
                 attempts.total += u64::from(is_new);
                 attempts.succeeded += u64::from(kind == JepsenEventType::Ok);
                 self.clients_with_success.extend((kind == JepsenEventType::Ok).then_some(host));
@@ -153,8 +157,11 @@ impl SetupMistakeDetector {
                 self.clients_with_success.remove(&host);
             }
             HistoryEvent::RunExited { code } => {
-                let commands =
-                    if is_final { &mut self.read_back_commands } else { &mut self.load_commands };
+                let commands = if is_final {
+                    &mut self.read_back_command_attempts
+                } else {
+                    &mut self.load_command_attempts
+                };
                 commands.total += 1;
                 commands.succeeded += u64::from(*code == 0);
                 if *code != 0
@@ -181,7 +188,7 @@ impl SetupMistakeDetector {
     }
 
     fn operation_count(&self) -> u64 {
-        self.writes.total + self.reads.total + self.read_back_op_count
+        self.write_attempts.total + self.read_attempts.total + self.read_back_op_count
     }
 
     /// Whether clients tried and none succeeded, or a server exited before any client started.
@@ -193,13 +200,19 @@ impl SetupMistakeDetector {
             return self.servers(view).any(|(_, host)| host.exit_or_failure.is_some());
         }
         // A server that serves reads but rejects all writes has not been tested either.
-        let decisive = [self.writes, self.reads].into_iter().find(|attempts| attempts.total > 0);
+        let decisive = [self.write_attempts, self.read_attempts]
+            .into_iter()
+            .find(|attempts| attempts.total > 0);
         let has_ended = view.phase_times().load_ended.is_some();
         match decisive {
             Some(attempts) => attempts.succeeded == 0,
-            None if self.load_commands.succeeded > 0 => false,
-            None if self.operation_count() == 0 && self.read_back_commands.succeeded > 0 => false,
-            None => self.load_commands.total > 0 || has_ended,
+            None if self.load_command_attempts.succeeded > 0 => false,
+            None if self.operation_count() == 0
+                && self.read_back_command_attempts.succeeded > 0 =>
+            {
+                false
+            }
+            None => self.load_command_attempts.total > 0 || has_ended,
         }
     }
 
@@ -221,7 +234,10 @@ impl SetupMistakeDetector {
         if exited.is_none() {
             let attempts = format!(
                 "{} attempted, none succeeded",
-                host::human::format_count(self.writes.total + self.reads.total, "operations")
+                host::human::format_count(
+                    self.write_attempts.total + self.read_attempts.total,
+                    "operations"
+                )
             );
             let otherwise =
                 if self.operation_count() > 0 { &attempts } else { "no client command finished" };
@@ -307,22 +323,28 @@ impl Check for SetupMistakeDetector {
         if self.is_reading_back_by_client.is_empty() {
             return evidence;
         }
-        if let Some(text) =
-            self.failure_without_fault.as_ref().filter(|_| self.load_commands.succeeded == 0)
+        if let Some(text) = self
+            .failure_without_fault
+            .as_ref()
+            .filter(|_| self.load_command_attempts.succeeded == 0)
         {
             return evidence
                 .with_vacuity_reason(format!("every client run in the load phase failed; {text}"));
         }
         if self.operation_count() > 0 {
             let failures = [
-                (self.writes.failed() + self.reads.failed(), "operations failed or timed out"),
-                (self.load_commands.failed(), "client runs failed"),
+                (
+                    self.write_attempts.failed() + self.read_attempts.failed(),
+                    "operations failed or timed out",
+                ),
+                (self.load_command_attempts.failed(), "client runs failed"),
             ];
             let failures = failures.into_iter().filter(|(count, _)| *count > 0);
             return failures
                 .fold(evidence, |evidence, (count, what)| evidence.with_count(count, what));
         }
-        let commands = self.load_commands.succeeded + self.read_back_commands.succeeded;
+        let commands =
+            self.load_command_attempts.succeeded + self.read_back_command_attempts.succeeded;
         evidence
             .with_count(0, "operations printed by the clients")
             .with_count(commands, "commands exited with 0")

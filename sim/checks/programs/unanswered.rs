@@ -8,16 +8,16 @@ use programs::ProgramEvent;
 use seed::check::{Check, CheckView, Conclusion, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "counts the unsupported syscalls that programs make; a run with one cannot pass",
     make_without_argument::<UnsupportedSyscalls>,
 );
 
 #[derive(Default)]
 struct UnsupportedSyscalls {
-    calls: BTreeSet<(u64, String)>,
+    syscall_program_pairs: BTreeSet<(u64, String)>,
 }
 
 impl Check for UnsupportedSyscalls {
@@ -29,14 +29,14 @@ impl Check for UnsupportedSyscalls {
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(ProgramEvent::Unanswered { call, program }) = fact.get() {
-            self.calls.insert((*call, program.clone()));
+            self.syscall_program_pairs.insert((*call, program.clone()));
         }
         Ok(())
     }
 
     fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
         let describe = |(call, program): &(u64, String)| format!("{program} made syscall {call}");
-        match self.calls.first() {
+        match self.syscall_program_pairs.first() {
             None => Conclusion::Holds,
             Some(first) => {
                 Conclusion::Undecided(format!("{}, which is unsupported", describe(first)))
@@ -45,7 +45,7 @@ impl Check for UnsupportedSyscalls {
     }
 
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
-        match self.calls.len() as u64 {
+        match self.syscall_program_pairs.len() as u64 {
             0 => Vec::new(),
             value => vec![Measure { name: "calls_unanswered", value, unit: MetricUnit::Count }],
         }

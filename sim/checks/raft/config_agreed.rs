@@ -12,12 +12,12 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::configs::MembershipConfig;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "all nodes go through the same configurations, use each only after it is committed, and \
      change voters only through a joint configuration",
     make_without_argument::<ConfigAgreed>,
@@ -129,7 +129,7 @@ mod tests {
     }
 
     /// Returns a check in which n1 has seen the voters change from n1, n2, n3 to n3, n4, n5.
-    fn check_after_voter_change() -> ConfigAgreed {
+    fn fixture_after_voter_change() -> ConfigAgreed {
         let mut check = ConfigAgreed::default();
         check.on_config(1, 0, membership_config(0, 0b111, 0, 0)).unwrap();
         check.group_mut(1).commit_index = 20;
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn same_sequence_and_matching_snapshots_pass() {
-        let mut check = check_after_voter_change();
+        let mut check = fixture_after_voter_change();
         check.on_config(1, 1, membership_config(0, 0b111, 0, 0)).unwrap();
         check.on_config(1, 1, membership_config(10, 0b11100, 0b111, 0b10)).unwrap();
         check.on_config(1, 3, membership_config(11, 0b11100, 0b111, 0b10)).unwrap();
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn uncommitted_configuration_fails() {
-        let finding = check_after_voter_change()
+        let finding = fixture_after_voter_change()
             .on_config(1, 2, membership_config(21, 0b11111, 0b11100, 0))
             .unwrap_err();
         let text = "n3 uses the configuration at index 21, but the commit index is only 20";
@@ -160,26 +160,26 @@ mod tests {
     #[test]
     fn disagreement_and_invalid_transitions_fail() {
         assert!(
-            check_after_voter_change()
+            fixture_after_voter_change()
                 .on_config(1, 1, membership_config(10, 0b11101, 0b111, 0))
                 .is_err()
         );
-        let direct = check_after_voter_change()
+        let direct = fixture_after_voter_change()
             .on_config(1, 0, membership_config(15, 0b111, 0, 0))
             .unwrap_err();
         assert!(direct.text.contains("cannot follow the previous one"), "{}", direct.text);
         assert!(
-            check_after_voter_change()
+            fixture_after_voter_change()
                 .on_config(1, 0, membership_config(15, 0b111, 0b110, 0))
                 .is_err(),
             "the outgoing voters differ"
         );
         let learner = membership_config(15, 0b11110, 0, 0);
         assert!(
-            check_after_voter_change().on_config(1, 0, learner).is_err(),
+            fixture_after_voter_change().on_config(1, 0, learner).is_err(),
             "a learner became a voter directly"
         );
-        let late = check_after_voter_change()
+        let late = fixture_after_voter_change()
             .on_config(1, 4, membership_config(11, 0b11100, 0, 0b10))
             .unwrap_err();
         assert_eq!(late.hosts, [4]);

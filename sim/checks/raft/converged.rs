@@ -14,12 +14,12 @@ use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{eventually_check, make_without_argument};
+use crate::common::entry::{define_liveness_check, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
 use crate::raft::configs::MembershipTracker;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = eventually_check(
+pub const DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, all members apply the same log up to the commit index",
     make_without_argument::<Converged>,
 );

@@ -8,15 +8,15 @@ use raft_driver::event::RaftEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a node waited for disk space and then resumed", |a| {
-        raft_event_counter(a, is_disk_full_wait_over)
+    define_coverage_check("a node waited for disk space and then resumed", |a| {
+        raft_event_counter(a, is_disk_full_resume_event)
     });
 
-fn is_disk_full_wait_over(fact: &ObservedEvent<'_>) -> bool {
+fn is_disk_full_resume_event(fact: &ObservedEvent<'_>) -> bool {
     matches!(fact.get(), Some(RaftEvent::DiskRoom { .. }))
 }
 
@@ -29,7 +29,7 @@ mod tests {
     fn only_finished_wait_counts() {
         let full = RaftEvent::DiskFull { group: 0, segment: 3 };
         let room = RaftEvent::DiskRoom { group: 0, waited_ns: 5 };
-        assert_eq!(count_matching_events(is_disk_full_wait_over, &[(0, &full)]), 0);
-        assert_eq!(count_matching_events(is_disk_full_wait_over, &[(0, &full), (0, &room)]), 1);
+        assert_eq!(count_matching_events(is_disk_full_resume_event, &[(0, &full)]), 0);
+        assert_eq!(count_matching_events(is_disk_full_resume_event, &[(0, &full), (0, &room)]), 1);
     }
 }

@@ -12,12 +12,12 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
 pub const DEFINITION: CheckDefinition =
-    always_check("a term has at most one leader", make_without_argument::<ElectionSafety>);
+    define_invariant("a term has at most one leader", make_without_argument::<ElectionSafety>);
 
 /// The winner of each (group, term).
 #[derive(Default)]

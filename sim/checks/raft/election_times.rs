@@ -19,10 +19,10 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::node::termination_cause;
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures one election, from the first leader failure or else from the boot of all nodes: \
      election_won (until a stable leader is elected), election_heard (until its first follower), \
      elections_split (terms in between without a winner)",
@@ -162,7 +162,7 @@ impl Check for ElectionTimes {
 mod tests {
     use super::*;
 
-    fn times_after_election() -> ElectionTimes {
+    fn fixture_after_election() -> ElectionTimes {
         let mut times = ElectionTimes::default();
         times.on_recovery(10);
         times.on_recovery(30);
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn election_starts_at_last_boot_and_needs_majority() {
-        let mut times = times_after_election();
+        let mut times = fixture_after_election();
         assert_eq!(times.result, None, "two of five follow");
         times.mark_stable_leader(2, 3);
         assert_eq!(times.result, None, "a follower's commit does not make it a stable leader");
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn first_leader_failure_restarts_measurement() {
-        let mut times = times_after_election();
+        let mut times = fixture_after_election();
         times.mark_stable_leader(1, 3);
         times.on_exit(4, 900);
         assert!(times.result.is_some(), "a follower died");

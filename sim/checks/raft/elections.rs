@@ -23,11 +23,11 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::node::termination_cause;
 use crate::raft::configs::MembershipTracker;
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures elections: elections (terms started), reelections (those after the first leader), \
      needless_elections (reelections with no node down or paused and no link partitioned for the \
      preceding second), leader_changes, no_leader_total and no_leader_max (total and longest \
@@ -73,7 +73,7 @@ pub(crate) struct LeadershipTransition {
 
 impl LeadershipTransition {
     /// Whether a term started after the first leader, other than by a leadership transfer.
-    pub(crate) fn is_unrequested_reelection(&self) -> bool {
+    pub(crate) fn is_unrequested_new_term(&self) -> bool {
         self.term_began && self.had_leader && !self.is_transfer
     }
 }
@@ -273,7 +273,7 @@ fn can_cause_election(fact: &ObservedEvent<'_>) -> bool {
 struct ElectionMetrics {
     leadership: LeadershipTracker,
     terms_started: u64,
-    reelections: u64,
+    terms_after_first_leader: u64,
     needless_elections: u64,
     leader_changes: u64,
     leaderless_gaps: GapTracker,
@@ -287,7 +287,7 @@ impl Default for ElectionMetrics {
         ElectionMetrics {
             leadership: LeadershipTracker::default(),
             terms_started: 0,
-            reelections: 0,
+            terms_after_first_leader: 0,
             needless_elections: 0,
             leader_changes: 0,
             leaderless_gaps: GapTracker::default(),
@@ -309,8 +309,8 @@ impl ElectionMetrics {
 
     fn count_transition(&mut self, transition: &LeadershipTransition, disturbed: bool) {
         self.terms_started += u64::from(transition.term_began);
-        self.reelections += u64::from(transition.term_began && transition.had_leader);
-        self.needless_elections += u64::from(transition.is_unrequested_reelection() && !disturbed);
+        self.terms_after_first_leader += u64::from(transition.term_began && transition.had_leader);
+        self.needless_elections += u64::from(transition.is_unrequested_new_term() && !disturbed);
         self.leader_changes += u64::from(transition.leader_changed);
     }
 }
@@ -339,7 +339,7 @@ impl Check for ElectionMetrics {
         vec![
             count("needless_elections", self.needless_elections),
             count("elections", self.terms_started),
-            count("reelections", self.reelections),
+            count("reelections", self.terms_after_first_leader),
             count("leader_changes", self.leader_changes),
             time("no_leader_total", total),
             time("no_leader_max", longest),
@@ -457,7 +457,10 @@ mod tests {
         let later = LeadershipTransition { had_leader: true, ..first };
         check.count_transition(&first, false);
         check.count_transition(&later, true);
-        assert_eq!((check.terms_started, check.reelections, check.needless_elections), (2, 1, 0));
+        assert_eq!(
+            (check.terms_started, check.terms_after_first_leader, check.needless_elections),
+            (2, 1, 0)
+        );
         check.count_transition(&later, false);
         check.count_transition(&LeadershipTransition::default(), false);
         assert_eq!((check.terms_started, check.needless_elections), (3, 1));
@@ -474,7 +477,7 @@ mod tests {
             let event = candidate(term);
             let transition =
                 leadership.record(&ObservedEvent { at: 6, host, boot: 1, event: &event });
-            transition.expect("a term begins").is_unrequested_reelection()
+            transition.expect("a term begins").is_unrequested_new_term()
         };
         assert!(!needless(1, 4));
         assert!(needless(2, 4), "this node is not the transfer's target");

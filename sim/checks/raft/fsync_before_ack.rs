@@ -19,11 +19,11 @@ use raft_driver::event::{RaftEvent, wal_file};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a node acknowledges a log entry only once it would survive a power loss",
     make_without_argument::<FsyncBeforeAck>,
 );

@@ -10,12 +10,13 @@ use raft_driver::event::RaftEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
-pub const DEFINITION: CheckDefinition = sometimes_check("another node became the leader", |a| {
-    raft_event_counter(a, leader_change_predicate())
-});
+pub const DEFINITION: CheckDefinition =
+    define_coverage_check("another node became the leader", |a| {
+        raft_event_counter(a, leader_change_predicate())
+    });
 
 fn leader_change_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     let mut leaders = BTreeMap::new();

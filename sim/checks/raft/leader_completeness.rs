@@ -13,12 +13,12 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 use crate::raft::log_matching::LogIndexWindow;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a new leader's log contains every entry that was committed in earlier terms",
     make_without_argument::<LeaderCompleteness>,
 );
@@ -172,7 +172,7 @@ mod tests {
     }
 
     /// Returns a check in which n1 was leader of term 2 and committed index 10.
-    fn check_after_term_two() -> LeaderCompleteness {
+    fn fixture_after_term_two() -> LeaderCompleteness {
         let mut check = LeaderCompleteness::default();
         check.on_elected(0, (0, 2), log_position(4, 1, 40)).unwrap();
         check.on_commit(0, 0, log_position(10, 2, 100)).unwrap();
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn leader_with_all_commits_passes() {
-        let mut check = check_after_term_two();
+        let mut check = fixture_after_term_two();
         check.on_elected(0, (1, 3), log_position(10, 2, 100)).unwrap();
         check.on_elected(0, (2, 4), log_position(12, 3, 120)).unwrap();
         check.on_elected(1, (2, 4), log_position(0, 0, 0)).unwrap();
@@ -190,11 +190,11 @@ mod tests {
     #[test]
     fn shorter_older_or_different_log_fails() {
         let finding =
-            check_after_term_two().on_elected(0, (1, 3), log_position(9, 2, 90)).unwrap_err();
+            fixture_after_term_two().on_elected(0, (1, 3), log_position(9, 2, 90)).unwrap_err();
         let text = "n2, the leader of term 3, has last index 9 and lacks the committed entry 10";
         assert_eq!(finding.text, text);
-        assert!(check_after_term_two().on_elected(0, (1, 3), log_position(15, 1, 150)).is_err());
-        assert!(check_after_term_two().on_elected(0, (1, 3), log_position(10, 2, 101)).is_err());
+        assert!(fixture_after_term_two().on_elected(0, (1, 3), log_position(15, 1, 150)).is_err());
+        assert!(fixture_after_term_two().on_elected(0, (1, 3), log_position(10, 2, 101)).is_err());
     }
 
     #[test]

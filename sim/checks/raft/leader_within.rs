@@ -15,11 +15,11 @@ use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::eventually_check;
+use crate::common::entry::define_liveness_check;
 use crate::common::phase::starts_phase;
 use crate::raft::elections::{GroupLeadership, LeadershipTracker};
 
-pub const DEFINITION: CheckDefinition = eventually_check(
+pub const DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, there is a leader within the time in parentheses",
     make_check,
 );
@@ -56,7 +56,7 @@ impl LeaderWait {
 
     /// Returns a hint to raise `settle` if the wait ends at `now`, before the deadline. Otherwise
     /// returns an empty string.
-    fn settle_hint(&self, now: Time) -> String {
+    fn raise_settle_hint(&self, now: Time) -> String {
         if self.healed_at.is_none_or(|healed| now - healed >= self.time_limit) {
             return String::new();
         }
@@ -101,7 +101,7 @@ impl LeaderWithin {
             format!("{} {what}", view.host_name(host))
         };
         let nodes: Vec<String> = (0..view.node_count()).map(describe_node).collect();
-        format!("no leader; {}{}", nodes.join(", "), self.wait.settle_hint(view.now()))
+        format!("no leader; {}{}", nodes.join(", "), self.wait.raise_settle_hint(view.now()))
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
     fn wait_that_ends_before_deadline_suggests_raising_settle() {
         let wait =
             LeaderWait { healed_at: Some(1000), ..LeaderWait::new(Duration::from_nanos(100)) };
-        assert!(wait.settle_hint(1099).contains("`settle`"));
-        assert_eq!(wait.settle_hint(1100), "");
+        assert!(wait.raise_settle_hint(1099).contains("`settle`"));
+        assert_eq!(wait.raise_settle_hint(1100), "");
     }
 }

@@ -10,10 +10,10 @@ use raft_driver::event::RaftEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
-pub const DEFINITION: CheckDefinition = sometimes_check(
+pub const DEFINITION: CheckDefinition = define_coverage_check(
     "a leader transferred leadership, and the target became the next leader",
     |a| raft_event_counter(a, transfer_done_predicate()),
 );

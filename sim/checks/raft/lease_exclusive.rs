@@ -24,12 +24,12 @@ use seed::event::KernelEvent;
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
 use crate::optional::partition_lease::{self, GridEvent};
 use crate::raft::group::{PARTITION_GROUP_ID_BASE, format_group_suffix};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "in true time, at most one node holds a lease, no other node is elected while it is valid, \
      and no node serves reads under an expired lease",
     make_without_argument::<LeaseExclusive>,
@@ -73,7 +73,7 @@ impl LeaseTracker {
             self.reported.retain(|(_, host), _| *host != fact.host);
             return None;
         }
-        if let Some((partition, token, expiry_ns)) = partition_lease::reported_lease(fact) {
+        if let Some((partition, token, expiry_ns)) = partition_lease::lease_from_event(fact) {
             let group = PARTITION_GROUP_ID_BASE + partition;
             let holder_boot = fact.boot;
             let lease = ReportedLease { term: token, holder_boot, expiry_ns };
@@ -207,7 +207,7 @@ impl Check for LeaseExclusive {
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let group = self.leases.record(fact);
         let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
-        if let (Some(group), Some(_)) = (group, partition_lease::reported_lease(fact)) {
+        if let (Some(group), Some(_)) = (group, partition_lease::lease_from_event(fact)) {
             self.grant_count += 1;
             let own = self.leases.reported[&(group, fact.host)];
             return LeaseCheckContext { group, host: fact.host, now: fact.at, expiry_fn: end }

@@ -8,11 +8,11 @@ use raft_driver::event::RaftEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a leader served reads under its lease", |a| {
+    define_coverage_check("a leader served reads under its lease", |a| {
         raft_event_counter(a, is_lease_read)
     });
 

@@ -15,13 +15,13 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::starts_phase;
 use crate::raft::elections::GapTracker;
 use crate::raft::group::PARTITION_GROUP_ID_BASE;
 use crate::raft::lease_exclusive::{LeaseTracker, ReportedLease, expiry_in_virtual_time};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures leases, if there are any: lease_gap_max and lease_gap_total (longest and total \
      time without a valid lease, from the first lease to the start of the heal phase), lease_reads \
      (reads served under a lease)",

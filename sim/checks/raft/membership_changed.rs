@@ -10,12 +10,12 @@ use raft_driver::event::RaftEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 use crate::raft::configs::MembershipConfig;
 use crate::raft::counter::raft_event_counter;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a node completed a membership change", |a| {
+    define_coverage_check("a node completed a membership change", |a| {
         raft_event_counter(a, leave_joint_predicate())
     });
 

@@ -17,12 +17,12 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 use crate::common::phase::starts_phase;
 use crate::raft::elections::{ElectionGracePeriod, LeadershipTracker};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "after the first leader, no node starts an election unless a node was down or paused or a \
      link was partitioned within the last second (or the time in parentheses); for scenarios \
      whose delays stay below half the election timeout",
@@ -54,7 +54,7 @@ impl NoNeedlessElection {
         self.is_after_final_fault |= starts_phase(fact, "blackout");
         self.grace_period.restart_if_disturbed(fact);
         let Some(transition) = self.leadership.record(fact) else { return Ok(()) };
-        if self.is_after_final_fault || !transition.is_unrequested_reelection() || disturbed() {
+        if self.is_after_final_fault || !transition.is_unrequested_new_term() || disturbed() {
             return Ok(());
         }
         let Some(quiet) = self.grace_period.time_since_disturbance(fact.at) else { return Ok(()) };

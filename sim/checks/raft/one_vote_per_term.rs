@@ -13,11 +13,11 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a node grants at most one vote per term, even across restarts",
     make_without_argument::<OneVotePerTerm>,
 );

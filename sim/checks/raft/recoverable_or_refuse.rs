@@ -24,11 +24,11 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a node with a damaged disk either stops or recovers every entry, term and vote that it \
      promised",
     make_without_argument::<RecoverableOrRefuse>,
@@ -151,7 +151,7 @@ impl Check for RecoverableOrRefuse {
 mod tests {
     use super::*;
 
-    fn check_with_promises() -> RecoverableOrRefuse {
+    fn fixture_with_promises() -> RecoverableOrRefuse {
         let mut check = RecoverableOrRefuse::default();
         let promised = check.promised.entry((1, 2)).or_default();
         promised.on_vote(4, 5);
@@ -161,16 +161,16 @@ mod tests {
         check
     }
 
-    const FULLY_RECOVERED_STATE: RecoveredState =
+    const RECOVERED_AS_PROMISED: RecoveredState =
         RecoveredState { last_index: 92, term: 4, voted_for: 5 };
 
     #[test]
     fn recovering_everything_passes() {
-        check_with_promises().check_recovery(1, 2, FULLY_RECOVERED_STATE).unwrap();
-        check_with_promises()
+        fixture_with_promises().check_recovery(1, 2, RECOVERED_AS_PROMISED).unwrap();
+        fixture_with_promises()
             .check_recovery(1, 2, RecoveredState { last_index: 99, term: 6, voted_for: 0 })
             .unwrap();
-        check_with_promises()
+        fixture_with_promises()
             .check_recovery(1, 1, RecoveredState { last_index: 0, term: 0, voted_for: 0 })
             .unwrap();
     }
@@ -178,18 +178,18 @@ mod tests {
     #[test]
     fn recovering_less_than_promised_fails() {
         let text =
-            |recovered| check_with_promises().check_recovery(1, 2, recovered).unwrap_err().text;
+            |recovered| fixture_with_promises().check_recovery(1, 2, recovered).unwrap_err().text;
         assert_eq!(
-            text(RecoveredState { last_index: 91, ..FULLY_RECOVERED_STATE }),
+            text(RecoveredState { last_index: 91, ..RECOVERED_AS_PROMISED }),
             "n3 started from a damaged disk as if it were intact: its log ends at 91, but it \
              acknowledged 92"
         );
         assert!(
-            text(RecoveredState { term: 3, ..FULLY_RECOVERED_STATE })
+            text(RecoveredState { term: 3, ..RECOVERED_AS_PROMISED })
                 .contains("acknowledged entries in term 4")
         );
         assert!(
-            text(RecoveredState { voted_for: 0, ..FULLY_RECOVERED_STATE })
+            text(RecoveredState { voted_for: 0, ..RECOVERED_AS_PROMISED })
                 .contains("forgotten its vote for n5 in term 4")
         );
     }

@@ -7,23 +7,23 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
      snapshots_failed (local snapshots that failed), restores_failed (snapshots not restored for \
      lack of memory)",
-    make_without_argument::<RefusalMetrics>,
+    make_without_argument::<FailedWorkMetrics>,
 );
 
 #[derive(Default)]
-struct RefusalMetrics {
+struct FailedWorkMetrics {
     oversized_requests: u64,
     snapshots_failed: u64,
     restores_failed: u64,
 }
 
-impl RefusalMetrics {
+impl FailedWorkMetrics {
     fn record(&mut self, event: &RaftEvent) {
         match event {
             RaftEvent::BodyRefused { .. } => self.oversized_requests += 1,
@@ -34,7 +34,7 @@ impl RefusalMetrics {
     }
 }
 
-impl Check for RefusalMetrics {
+impl Check for FailedWorkMetrics {
     hears!(RaftEvent; no entries);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn each_attempt_counts() {
-        let mut check = RefusalMetrics::default();
+        let mut check = FailedWorkMetrics::default();
         for _ in 0..2 {
             check.record(&RaftEvent::BodyRefused { group: 0, from: 1, bytes: 1 });
         }

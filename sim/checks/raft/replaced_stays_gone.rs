@@ -14,11 +14,11 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, make_without_argument};
+use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "entries that a leader has overwritten do not reappear after a reboot, once the node has \
      acknowledged the new ones",
     make_without_argument::<ReplacedEntriesStayGone>,

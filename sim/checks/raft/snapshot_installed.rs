@@ -7,11 +7,11 @@ use raft_driver::event::RaftEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a node installed a snapshot from a peer", |a| {
+    define_coverage_check("a node installed a snapshot from a peer", |a| {
         raft_event_counter(a, is_snapshot_install)
     });
 

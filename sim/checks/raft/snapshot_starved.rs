@@ -14,10 +14,10 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, sometimes_check};
+use crate::common::entry::{define_coverage_check, make_without_argument};
 use crate::common::node::termination_cause;
 
-pub const DEFINITION: CheckDefinition = sometimes_check(
+pub const DEFINITION: CheckDefinition = define_coverage_check(
     "a consensus loop was delayed by more than a heartbeat interval while its host took a snapshot",
     make_without_argument::<LoopStarvedBySnapshot>,
 );
@@ -42,7 +42,7 @@ impl SnapshotAndResumeTimes {
 
 #[derive(Default)]
 struct LoopStarvedBySnapshot {
-    hosts: BTreeMap<usize, SnapshotAndResumeTimes>,
+    times_by_host: BTreeMap<usize, SnapshotAndResumeTimes>,
     count: u64,
 }
 
@@ -51,22 +51,23 @@ impl Check for LoopStarvedBySnapshot {
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if termination_cause(fact).is_some() {
-            self.hosts.remove(&fact.host);
+            self.times_by_host.remove(&fact.host);
         } else if let Some(KernelEvent::Resumed { .. }) = fact.get() {
-            self.hosts.entry(fact.host).or_default().resumed_at = Some(fact.at);
+            self.times_by_host.entry(fact.host).or_default().resumed_at = Some(fact.at);
         }
         let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
         match event {
             RaftEvent::SnapshotStarted { .. } => {
-                self.hosts.entry(fact.host).or_default().snapshot_span = Some((fact.at, None));
+                self.times_by_host.entry(fact.host).or_default().snapshot_span =
+                    Some((fact.at, None));
             }
             RaftEvent::SnapshotFinished { .. } => {
-                let recent = self.hosts.entry(fact.host).or_default();
+                let recent = self.times_by_host.entry(fact.host).or_default();
                 recent.snapshot_span =
                     recent.snapshot_span.map(|(start, _)| (start, Some(fact.at)));
             }
             RaftEvent::ThreadLate { late_ns, .. } => {
-                let recent = self.hosts.entry(fact.host).or_default();
+                let recent = self.times_by_host.entry(fact.host).or_default();
                 self.count += u64::from(recent.is_delayed_by_snapshot(fact.at, *late_ns));
             }
             _ => {}

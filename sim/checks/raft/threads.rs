@@ -7,9 +7,9 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures consensus loop delays: thread_late_max (the longest), thread_late_count (how many \
      exceeded the heartbeat interval)",
     make_without_argument::<LoopDelayMetrics>,

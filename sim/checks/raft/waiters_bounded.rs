@@ -11,10 +11,10 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "a node never has more tasks, or more requests waiting for a proposal or read, than the \
      number in parentheses",
     make_check,

@@ -11,9 +11,9 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures log files and power losses: wal_segments_max and wal_bytes_max (peak files and \
      bytes on one node), tails_lost (power losses that discarded bytes), lost_bytes (total \
      discarded), tail_cuts (torn log tails truncated at boot)",

@@ -12,12 +12,12 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 use crate::raft::wal::WAL_DIR;
 
 pub const DEFINITION: CheckDefinition =
-    always_check("a node's log files never exceed the size in parentheses", make_check);
+    define_invariant("a node's log files never exceed the size in parentheses", make_check);
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `wal_bounded(2MB)`";

@@ -9,10 +9,10 @@ use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a client's duplicate command was answered from its session", |a| {
+    define_coverage_check("a client's duplicate command was answered from its session", |a| {
         event_counter::<StoreEvent>(a, is_duplicate_command)
     });
 

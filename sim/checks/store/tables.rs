@@ -14,9 +14,9 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures the store's table and batches: table_written_bytes, table_bytes_max, disk_used_max \
      (all files) and written_bytes (log, table and snapshots), each as the maximum over all \
      nodes; batch_mean (commands per batch) and batches_given_up (not applied in time); for \
@@ -39,9 +39,9 @@ struct StoreTableMetrics {
     batched_commands: u64,
     batches_timed_out: u64,
     /// The size of the encoded values before encoding.
-    unencoded_value_bytes: u64,
+    raw_value_bytes: u64,
     /// The number of boots in which a command was applied to a closed table.
-    applied_after_close: u64,
+    boots_applying_after_close: u64,
 }
 
 impl StoreTableMetrics {
@@ -64,8 +64,8 @@ impl StoreTableMetrics {
                 self.batched_commands += commands;
             }
             StoreEvent::BatchGivenUp { .. } => self.batches_timed_out += 1,
-            StoreEvent::Encoded { raw, .. } => self.unencoded_value_bytes += raw,
-            StoreEvent::AppliedAfterClose { .. } => self.applied_after_close += 1,
+            StoreEvent::Encoded { raw, .. } => self.raw_value_bytes += raw,
+            StoreEvent::AppliedAfterClose { .. } => self.boots_applying_after_close += 1,
             _ => {}
         }
     }
@@ -80,21 +80,21 @@ impl StoreTableMetrics {
             out.push(metric("table_bytes_max", self.peak_table_bytes, MetricUnit::Bytes));
         }
         out.push(metric("disk_used_max", self.peak_disk_bytes, MetricUnit::Bytes));
-        out.push(metric("applied_after_close", self.applied_after_close, MetricUnit::Count));
+        out.push(metric("applied_after_close", self.boots_applying_after_close, MetricUnit::Count));
         let batch = (self.batched_commands * 1000).checked_div(self.batches);
         if let Some(value) = batch {
             out.push(metric("batch_mean", value, MetricUnit::Ratio));
             out.push(metric("batches_given_up", self.batches_timed_out, MetricUnit::Count));
         }
         out.push(metric("written_bytes", written, MetricUnit::Bytes));
-        if self.unencoded_value_bytes > 0 {
+        if self.raw_value_bytes > 0 {
             let ratio = |of: u64, to: u64| {
                 let thousandths = (u128::from(of) * 1000).checked_div(u128::from(to));
                 thousandths.map(|value| u64::try_from(value).unwrap_or(u64::MAX))
             };
-            let of_log = ratio(self.unencoded_value_bytes, log_written);
+            let of_log = ratio(self.raw_value_bytes, log_written);
             out.extend(of_log.map(|value| metric("log_ratio", value, MetricUnit::Ratio)));
-            let of_all = ratio(written, self.unencoded_value_bytes);
+            let of_all = ratio(written, self.raw_value_bytes);
             out.extend(of_all.map(|value| metric("write_amplification", value, MetricUnit::Ratio)));
         }
         out

@@ -8,9 +8,9 @@ mod values;
 
 use clap::ValueEnum;
 
-pub use changes::{CheckFlags, RunChangeArgs};
+pub use changes::{CheckFlags, RunOverrideArgs};
 pub use findings::FindingsArgs;
-pub use runner::{SweepRunnerArgs, ToleranceArgs};
+pub use runner::{InconclusiveLimitArgs, SweepRunnerArgs};
 pub use values::{parse_memory_limit, parse_seed, parse_seed_range, setting};
 
 /// The output format.

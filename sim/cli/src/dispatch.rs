@@ -87,7 +87,7 @@ enum CliCommand {
 
 /// Parses the process's arguments and runs the command.
 pub fn main(session: &Session) -> Result<i32, Error> {
-    let program = session.registry.program();
+    let program = session.registry.launch_command();
     let command = CommandLine::command();
     // clap's `help` command takes only the names of commands.
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();

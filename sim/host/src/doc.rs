@@ -149,7 +149,7 @@ impl TomlDoc {
     }
 
     /// Copies every key under `table` to the top level, so that `table.a.b` overrides `a.b`.
-    pub fn promote_table(&mut self, table: &str) {
+    pub fn overlay_table_on_root(&mut self, table: &str) {
         let prefix = format!("{table}.");
         let below = self
             .items
@@ -159,10 +159,10 @@ impl TomlDoc {
         self.items.extend(overrides);
     }
 
-    /// The released name of [`Self::promote_table`].
+    /// The released name of [`Self::overlay_table_on_root`].
     #[doc(hidden)]
     pub fn raise(&mut self, table: &str) {
-        self.promote_table(table)
+        self.overlay_table_on_root(table)
     }
 
     /// The value of a key.
@@ -445,16 +445,22 @@ impl<'a> SettingsReader<'a> {
 
     /// Reads a settings struct from `section`. `suffix` is appended to each key (`.value` in
     /// profiles).
-    pub fn settings<S: Settings>(&mut self, section: &str, suffix: &str) -> S {
+    pub fn read_settings<S: Settings>(&mut self, section: &str, suffix: &str) -> S {
         let mut out = S::default();
         let fields = S::fields();
-        self.fields(section, suffix, &fields, &mut |name, text| out.set(name, text));
+        self.read_fields(section, suffix, &fields, &mut |name, text| out.set(name, text));
         out
+    }
+
+    /// The released name of [`Self::read_settings`].
+    #[doc(hidden)]
+    pub fn settings<S: Settings>(&mut self, section: &str, suffix: &str) -> S {
+        self.read_settings(section, suffix)
     }
 
     /// Reads `fields` from `section`, and calls `set` with the name and value of each field that is
     /// present.
-    pub fn fields(
+    pub fn read_fields(
         &mut self,
         section: &str,
         suffix: &str,
@@ -490,6 +496,18 @@ impl<'a> SettingsReader<'a> {
             }
             self.effective.push(EffectiveSetting { key, value: text, origin: item.place });
         }
+    }
+
+    /// The released name of [`Self::read_fields`].
+    #[doc(hidden)]
+    pub fn fields(
+        &mut self,
+        section: &str,
+        suffix: &str,
+        fields: &[SettingField],
+        set: &mut dyn FnMut(&str, &str) -> Result<(), String>,
+    ) {
+        self.read_fields(section, suffix, fields, set)
     }
 
     /// Adds the value of `key`, if it is set, to the effective values.

@@ -72,10 +72,16 @@ impl<'a> DigestWriter<'a> {
 
     /// Appends a string with a length prefix, so that adjacent strings are unambiguous.
     #[inline]
-    pub fn word(&mut self, s: &str) -> &mut Self {
+    pub fn text(&mut self, s: &str) -> &mut Self {
         self.num(s.len() as u64);
         self.0.extend_from_slice(s.as_bytes());
         self
+    }
+
+    /// The released name of [`Self::text`].
+    #[doc(hidden)]
+    pub fn word(&mut self, s: &str) -> &mut Self {
+        self.text(s)
     }
 }
 
@@ -99,7 +105,7 @@ macro_rules! impl_digest_field {
 
 impl_digest_field!(bool, i16, i32, i64, u32 => |facts, it| facts.num(*it as u64));
 impl_digest_field!(u64 => |facts, it| facts.num(*it));
-impl_digest_field!(&'static str, String, Arc<str> => |facts, it| facts.word(it));
+impl_digest_field!(&'static str, String, Arc<str> => |facts, it| facts.text(it));
 
 /// `None` is encoded as `u64::MAX`, which no actual value is expected to equal.
 impl DigestField for Option<u64> {

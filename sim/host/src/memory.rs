@@ -65,14 +65,14 @@ impl Memory {
     /// Returns a buffer with the same contents as `bytes`. All simulated hosts share one real
     /// machine's memory, so equal buffers, such as a value that each host decodes, are stored only
     /// once. Nodes cannot observe the difference.
-    pub fn deduplicate(&self, bytes: Bytes) -> Bytes {
+    pub fn intern_bytes(&self, bytes: Bytes) -> Bytes {
         self.backend.share(bytes)
     }
 
-    /// The released name of [`Self::deduplicate`].
+    /// The released name of [`Self::intern_bytes`].
     #[doc(hidden)]
     pub fn share(&self, bytes: Bytes) -> Bytes {
-        self.deduplicate(bytes)
+        self.intern_bytes(bytes)
     }
 
     /// Runs a full, compacting garbage collection, which pauses all threads of the host. Does

@@ -93,22 +93,22 @@ impl Machine {
             .enable_all()
             .build()?;
         let io_runtime = runtime.handle().clone();
-        let (stop_requested, _) = watch::channel(false);
+        let (stop_requested_tx, _) = watch::channel(false);
         let backend = Arc::new(RealBackend {
             clocks: BootClocks::start(),
             boot_ended: RwLock::new(false),
             tickets: Mutex::default(),
             reservations: Mutex::default(),
-            threads: ExecutorThreads::new(builder.name.clone(), stop_requested.clone()),
+            threads: ExecutorThreads::new(builder.name.clone(), stop_requested_tx.clone()),
             event_listener: builder.event_listener,
-            files: builder
+            disk: builder
                 .data_dir
                 .map(|root| DiskBackend::open(root, builder.fsync_delay, io_runtime.clone()))
                 .transpose()?,
-            sockets: NetBackend::new(builder.limits, builder.listener_limits, io_runtime.clone()),
+            net: NetBackend::new(builder.limits, builder.listener_limits, io_runtime.clone()),
             name: builder.name,
             last_logged: Mutex::default(),
-            stop_requested,
+            stop_requested_tx,
             io_runtime,
         });
         Ok(Machine { backend, runtime: Some(runtime) })
@@ -155,13 +155,13 @@ impl Machine {
 
     /// Requests a graceful shutdown, which completes `Host::stopping`.
     pub fn stop(&self) {
-        self.backend.stop_requested.send_replace(true);
+        self.backend.stop_requested_tx.send_replace(true);
     }
 
     /// The number of successful fsyncs: one per `sync`, and one per directory that `sync_dir` has
     /// fsynced.
     pub fn fsync_count(&self) -> u64 {
-        self.backend.files.as_ref().map_or(0, DiskBackend::fsync_count)
+        self.backend.disk.as_ref().map_or(0, DiskBackend::fsync_count)
     }
 
     /// The released name of [`Self::fsync_count`].
@@ -172,7 +172,7 @@ impl Machine {
 
     /// Returns whether this machine has a listener on `addr`.
     pub fn listens_at(&self, addr: &Addr) -> bool {
-        self.backend.sockets.listens_at(addr)
+        self.backend.net.listens_at(addr)
     }
 
     /// Returns the task panics so far, each formatted as `task: message`.
@@ -185,7 +185,7 @@ impl Machine {
     /// lost. Do not call it from a task.
     pub fn flush_sends(&self, within: Duration) {
         let deadline = Instant::now() + within;
-        while self.backend.sockets.has_unsent_frames() && Instant::now() < deadline {
+        while self.backend.net.has_unsent_frames() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -208,7 +208,7 @@ impl Machine {
         // Taking the write lock also waits for polls in progress. A timer must not be polled after
         // its runtime has shut down.
         *self.backend.boot_ended.write().unwrap_or_else(PoisonError::into_inner) = true;
-        self.backend.files.iter().for_each(DiskBackend::stop_jobs);
+        self.backend.disk.iter().for_each(DiskBackend::stop_jobs);
         let slots = std::mem::take(&mut lock_ignoring_poison(&self.backend.tickets).slots);
         let (blocked, others): (HashMap<Ticket, TicketSlot>, HashMap<Ticket, TicketSlot>) = slots
             .into_iter()
@@ -220,12 +220,12 @@ impl Machine {
         parked.into_iter().for_each(Waker::wake);
         let wakers: Vec<Waker> = others.into_values().filter_map(|slot| slot.waker).collect();
         self.backend.threads.shutdown(timeout);
-        self.backend.sockets.close_all();
+        self.backend.net.close_all();
         match timeout {
             Some(timeout) => runtime.shutdown_timeout(timeout),
             None => runtime.shutdown_background(),
         }
-        self.backend.files.iter().for_each(DiskBackend::release_locks);
+        self.backend.disk.iter().for_each(DiskBackend::release_locks);
         // Wake outside callers that are waiting for this boot's operations, so that they get an
         // error.
         wakers.into_iter().for_each(Waker::wake);
@@ -256,12 +256,12 @@ struct RealBackend {
     tickets: Mutex<TicketTable>,
     reservations: Mutex<MemoryReservations>,
     threads: ExecutorThreads,
-    files: Option<DiskBackend>,
-    sockets: Arc<NetBackend>,
+    disk: Option<DiskBackend>,
+    net: Arc<NetBackend>,
     /// The last timeline event that was logged, and when.
     last_logged: Mutex<Option<(String, Instant)>>,
     event_listener: Option<fn(&dyn Event)>,
-    stop_requested: watch::Sender<bool>,
+    stop_requested_tx: watch::Sender<bool>,
     io_runtime: Handle,
 }
 
@@ -280,7 +280,7 @@ impl RealBackend {
         is_new
     }
 
-    fn read_boot_ended(&self) -> RwLockReadGuard<'_, bool> {
+    fn boot_ended_guard(&self) -> RwLockReadGuard<'_, bool> {
         self.boot_ended.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -296,7 +296,7 @@ impl RealBackend {
         match op {
             Op::Sleep { until } => OpStatus::Running(Box::pin(sleep_until(self.clocks, until))),
             Op::Stopping => {
-                let mut stop = self.stop_requested.subscribe();
+                let mut stop = self.stop_requested_tx.subscribe();
                 OpStatus::Running(Box::pin(async move {
                     stop.wait_for(|requested| *requested).await.map_err(|_| boot_ended_error())?;
                     Ok(OpOutput::Unit)
@@ -306,9 +306,9 @@ impl RealBackend {
             Op::Hold { .. } | Op::Collect => OpStatus::Ready(Ok(OpOutput::Unit)),
             Op::Block { .. } => OpStatus::BlockingThread,
             Op::Join { task } => self.threads.join_task(task),
-            Op::Listen { .. } | Op::Accept { .. } | Op::Dial { .. } => self.sockets.start_op(op),
-            Op::Send { .. } | Op::Recv { .. } => self.sockets.start_op(op),
-            file_op => match &self.files {
+            Op::Listen { .. } | Op::Accept { .. } | Op::Dial { .. } => self.net.start_op(op),
+            Op::Send { .. } | Op::Recv { .. } => self.net.start_op(op),
+            file_op => match &self.disk {
                 Some(files) => files.start_op(file_op),
                 None => {
                     let text = "this host has no disk";
@@ -325,7 +325,7 @@ impl Backend for RealBackend {
     }
 
     fn submit(&self, op: Op) -> Ticket {
-        let ended = self.read_boot_ended();
+        let ended = self.boot_ended_guard();
         let status = if *ended && !matches!(op, Op::Block { .. }) {
             OpStatus::Ready(Err(boot_ended_error()))
         } else {
@@ -336,14 +336,14 @@ impl Backend for RealBackend {
     }
 
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
-        match &self.files {
+        match &self.disk {
             Some(files) => self.issue_ticket(files.read_direct(file, offset, len)),
             None => self.submit(Op::ReadAt { file, offset, len }),
         }
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
-        let ended = self.read_boot_ended();
+        let ended = self.boot_ended_guard();
         // Remove the slot while polling it, so that other tickets do not wait for the lock.
         let slot = lock_ignoring_poison(&self.tickets).slots.remove(&ticket);
         if *ended {
@@ -419,26 +419,26 @@ impl Backend for RealBackend {
     }
 
     fn try_send(&self, conn: ConnId, _: IoClass, frame: Chunks) -> Result<(), TrySendError> {
-        if *self.read_boot_ended() {
+        if *self.boot_ended_guard() {
             return Err(TrySendError::Closed);
         }
-        self.sockets.try_send(conn, frame)
+        self.net.try_send(conn, frame)
     }
 
     fn close(&self, conn: ConnId, how: CloseMode) {
-        self.sockets.close_conn(conn, how);
+        self.net.close_conn(conn, how);
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
-        self.sockets.set_tcp_user_timeout(conn, silence);
+        self.net.set_tcp_user_timeout(conn, silence);
     }
 
     fn close_file(&self, file: FileId) {
-        self.files.iter().for_each(|files| files.close_file(file));
+        self.disk.iter().for_each(|files| files.close_file(file));
     }
 
     fn close_listener(&self, listener: ListenerId) {
-        self.sockets.close_listener(listener);
+        self.net.close_listener(listener);
     }
 
     fn draw_key(&self, stream: &'static str, key: u64) -> [u8; 32] {
@@ -451,7 +451,7 @@ impl Backend for RealBackend {
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        if *self.read_boot_ended() {
+        if *self.boot_ended_guard() {
             return Err(boot_ended_error());
         }
         lock_ignoring_poison(&self.reservations).handle_op(op)

@@ -223,7 +223,7 @@ mod tests {
         read
     }
 
-    fn read_error_message(bytes: &[u8]) -> String {
+    fn error_message_for(bytes: &[u8]) -> String {
         match read_via_temp_file(bytes) {
             Err(ReadError::Data(why)) => why.to_string(),
             other => panic!("{other:?}"),
@@ -233,17 +233,17 @@ mod tests {
     #[test]
     fn invalid_text_is_rejected_with_location_and_cause() {
         assert!(
-            read_error_message(b"a = 1\nb = \"\xe9\"\n")
+            error_message_for(b"a = 1\nb = \"\xe9\"\n")
                 .contains(":2:6: not UTF-8 after byte 11; save")
         );
-        assert!(read_error_message(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
+        assert!(error_message_for(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
         assert!(
-            read_error_message(b"\xff\xfea")
+            error_message_for(b"\xff\xfea")
                 .contains(": invalid UTF-16: the file ends in the middle")
         );
-        assert!(read_error_message(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
+        assert!(error_message_for(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
         assert!(
-            read_error_message(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes")
+            error_message_for(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes")
         );
         assert_eq!(read_via_temp_file(&vec![b'#'; FILE_MAX]).map(|text| text.len()), Ok(FILE_MAX));
         assert!(matches!(read(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if

@@ -1,7 +1,7 @@
 //! Named threads. A task stays on the thread on which it was spawned. While a task occupies its
-//! thread in [`Thread::run`] or [`Thread::block`], no other task on that thread is polled. This
-//! models snapshot starvation, for example: a long `run` delays the task that responds to
-//! heartbeats on the same thread. `run` also occupies a core. `block` does not, because it models a
+//! thread in [`Thread::run_job`] or [`Thread::block_on`], no other task on that thread is polled. This
+//! models snapshot starvation, for example: a long `run_job` delays the task that responds to
+//! heartbeats on the same thread. `run_job` also occupies a core. `block_on` does not, because it models a
 //! blocking syscall.
 
 use std::future::Future;
@@ -46,9 +46,15 @@ impl Thread {
 
     /// Runs `job`, occupying this thread. In simulation it takes the time that the profile gives
     /// for `work`. On a real machine it takes its actual time. Call it from a task on this thread.
-    pub async fn run<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
+    pub async fn run_job<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
         let _ = submit_on_poll(&self.backend, Op::Hold { thread: self.id, work }).await;
         job()
+    }
+
+    /// The released name of [`Self::run_job`].
+    #[doc(hidden)]
+    pub async fn run<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
+        self.run_job(work, job).await
     }
 
     /// Awaits `work` while blocking this thread, like a blocking syscall. No other task on the
@@ -60,7 +66,7 @@ impl Thread {
     /// On a real machine, the OS thread is parked inside a single poll, so neither `cancel` nor a
     /// timeout around this call can interrupt it. Put the timeout inside `work`. In simulation,
     /// dropping the future releases the thread immediately.
-    pub async fn block<T>(&self, work: impl Future<Output = T>) -> T {
+    pub async fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
         let hold = submit_on_poll(&self.backend, Op::Block { thread: self.id });
         let mut hold = std::pin::pin!(hold);
         // A parked thread cannot yield to other tasks, so disable tokio's cooperative budget.
@@ -82,6 +88,12 @@ impl Thread {
             work.as_mut().poll(cx)
         })
         .await
+    }
+
+    /// The released name of [`Self::block_on`].
+    #[doc(hidden)]
+    pub async fn block<T>(&self, work: impl Future<Output = T>) -> T {
+        self.block_on(work).await
     }
 
     /// Yields to the other tasks on this thread.

@@ -344,7 +344,7 @@ fn blocked_thread_does_not_outlive_its_machine() {
     drop(thread.spawn("blocks", async move {
         let _guard = NotifyOnDrop(tx);
         task_thread
-            .block(async move {
+            .block_on(async move {
                 started_tx.send(()).unwrap();
                 std::future::pending::<()>().await
             })

@@ -69,7 +69,7 @@ mutations! {
     SleepsAreRoundedDown: sleeps_are_never_early;
     AwakeClockIsFrozen: timers_use_the_awake_clock;
     SleepsEndInReverse: sleeps_end_in_order;
-    HoldLetsOthersRun: run_excludes_other_tasks;
+    CpuWorkLetsOthersRun: run_excludes_other_tasks;
     BlockLetsOthersRun: block_excludes_other_tasks, block_continues_after_nested_run;
     JoinIsEarly: tasks_can_be_joined;
     CancelDoesNothing: tasks_can_be_cancelled;
@@ -163,7 +163,7 @@ impl MutatedBackend {
                 let mirror = Duration::from_millis(200);
                 Op::Sleep { until: now + mirror.saturating_sub(until.since(now)) }
             }
-            (HoldLetsOthersRun, Op::Hold { .. }) => {
+            (CpuWorkLetsOthersRun, Op::Hold { .. }) => {
                 Op::Sleep { until: self.inner.now() + EXCLUSIVE_WORK_COST }
             }
             (JoinIsEarly, Op::Join { .. }) | (StopIsSignalledEarly, Op::Stopping) => Op::Space,

@@ -145,10 +145,10 @@ impl HashedValue {
             Datum::Absent => HashedValue::ABSENT,
             Datum::Bool(b) => scalar(1, u64::from(*b)),
             Datum::Int(n) => scalar(2, *n as u64),
-            Datum::Text(text) => HashedValue::EMPTY_TEXT.push_str(text),
-            Datum::List(items) => {
-                items.iter().fold(HashedValue::EMPTY_LIST, |s, i| s.push_item(HashedValue::of(i)))
-            }
+            Datum::Text(text) => HashedValue::EMPTY_TEXT.with_str_appended(text),
+            Datum::List(items) => items
+                .iter()
+                .fold(HashedValue::EMPTY_LIST, |s, i| s.with_item_appended(HashedValue::of(i))),
             Datum::Other(text) => {
                 let hash =
                     text.bytes().fold(mix_hash(0x5ca1_a700, 3), |h, b| mix_hash(h, u64::from(b)));
@@ -157,12 +157,12 @@ impl HashedValue {
         }
     }
 
-    fn push_item(self, item: HashedValue) -> HashedValue {
+    fn with_item_appended(self, item: HashedValue) -> HashedValue {
         let hash = mix_hash(mix_hash(self.hash, item.hash as u64), (item.hash >> 64) as u64);
         HashedValue { hash, len: self.len + 1, shape: ValueShape::List }
     }
 
-    fn push_str(self, more: &str) -> HashedValue {
+    fn with_str_appended(self, more: &str) -> HashedValue {
         let hash = more.bytes().fold(self.hash, |h, b| mix_hash(h, u64::from(b)));
         HashedValue { hash, len: self.len + more.len() as u64, shape: ValueShape::Text }
     }
@@ -170,11 +170,11 @@ impl HashedValue {
     /// The equivalent of `Datum::appended` for states. `state` is the state of `item`.
     pub(crate) fn appended(self, item: &Datum, state: HashedValue, lists: bool) -> HashedValue {
         match (self.shape, item) {
-            (ValueShape::Text, Datum::Text(more)) => self.push_str(more),
+            (ValueShape::Text, Datum::Text(more)) => self.with_str_appended(more),
             (ValueShape::Absent, Datum::Text(_)) if !lists => state,
-            (ValueShape::Absent, _) => HashedValue::EMPTY_LIST.push_item(state),
-            (ValueShape::List, _) => self.push_item(state),
-            _ => HashedValue::EMPTY_LIST.push_item(self).push_item(state),
+            (ValueShape::Absent, _) => HashedValue::EMPTY_LIST.with_item_appended(state),
+            (ValueShape::List, _) => self.with_item_appended(state),
+            _ => HashedValue::EMPTY_LIST.with_item_appended(self).with_item_appended(state),
         }
     }
 
@@ -195,7 +195,7 @@ impl HashedValue {
             }
             Datum::List(items) => {
                 for item in items {
-                    state = state.push_item(HashedValue::of(item));
+                    state = state.with_item_appended(HashedValue::of(item));
                     out.push(state.hash);
                 }
             }

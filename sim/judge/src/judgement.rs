@@ -153,12 +153,12 @@ pub struct History {
     /// The positions of all events, in ascending order.
     pub events: Vec<i64>,
     /// The recorded operations.
-    pub content: Content,
+    pub content: HistoryOps,
 }
 
 /// The operations of a history, by type of model.
 #[derive(Clone, Debug)]
-pub enum Content {
+pub enum HistoryOps {
     /// Reads and writes of independent objects.
     Parts(Vec<Subhistory>),
     /// Sends to and polls of Kafka partitions.
@@ -176,12 +176,12 @@ pub struct Judgement {
     pub op: Option<Value>,
     /// The anomalies found in a Kafka history.
     pub anomalies: Vec<crate::kafka::Anomaly>,
-    /// The location of the violation in a `Content::Parts` history.
+    /// The location of the violation in a `HistoryOps::Parts` history.
     pub failure: Option<Failure>,
 }
 
 /// Returns the id of the operation whose completion confirms an anomaly.
-fn confirming_op(ops: &[crate::kafka::KafkaOp], anomaly: &crate::kafka::Anomaly) -> Value {
+fn confirming_op_id(ops: &[crate::kafka::KafkaOp], anomaly: &crate::kafka::Anomaly) -> Value {
     let confirms =
         |op: &&crate::kafka::KafkaOp| op.status == Status::Ok && op.ret == Some(anomaly.at);
     ops.iter().find(confirms).map_or_else(|| anomaly.op.clone(), |op| op.id.clone())
@@ -192,20 +192,20 @@ impl History {
     pub fn judge(&self, budget: u64) -> Judgement {
         let events_up_to = |at: i64| self.events.partition_point(|event| *event <= at);
         match &self.content {
-            Content::Parts(parts) => {
+            HistoryOps::Parts(parts) => {
                 let Decision { verdict, failure } = decide_all(parts, budget);
                 let op = failure.as_ref().map(|f| parts[f.part].ops[f.op].id.clone());
                 let prefix_events = failure.as_ref().map(|f| events_up_to(f.at));
                 Judgement { verdict, prefix_events, op, anomalies: Vec::new(), failure }
             }
-            Content::Kafka(ops) => {
+            HistoryOps::Kafka(ops) => {
                 let anomalies = crate::kafka::anomalies(ops);
                 let first = anomalies.iter().min_by_key(|a| a.at);
                 let verdict = first.map_or(Ruling::Linearizable, |_| Ruling::Violated);
                 Judgement {
                     verdict,
                     prefix_events: first.map(|a| events_up_to(a.at)),
-                    op: first.map(|a| confirming_op(ops, a)),
+                    op: first.map(|a| confirming_op_id(ops, a)),
                     anomalies,
                     failure: None,
                 }

@@ -41,7 +41,8 @@ pub use history::{Action, Op, Status, Subhistory, prefix};
 #[doc(hidden)]
 pub use judgement::Ruling as Verdict;
 pub use judgement::{
-    Content, Decision, Failure, History, Judgement, Ruling, decide, decide_all, find_linearization,
+    Decision, Failure, History, HistoryOps, Judgement, Ruling, decide, decide_all,
+    find_linearization,
 };
 pub use line::parse;
 
@@ -49,6 +50,8 @@ pub use line::parse;
 pub const BUDGET: u64 = 1_000_000_000;
 
 // Released names.
+#[doc(hidden)]
+pub use self::HistoryOps as Content;
 #[doc(hidden)]
 pub use self::Subhistory as Part;
 #[doc(hidden)]

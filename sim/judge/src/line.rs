@@ -23,7 +23,7 @@ use serde_json::{Map, Value};
 
 use crate::datum::Datum;
 use crate::history::{Action, Op, Status, Subhistory};
-use crate::judgement::{Content, History};
+use crate::judgement::{History, HistoryOps};
 use crate::kafka::{self, KafkaOp};
 
 /// The maximum number of operations in a history.
@@ -97,7 +97,7 @@ pub fn parse(line: &str) -> Result<History, String> {
     }
     events.sort_unstable();
     let init = line.get("init").unwrap_or(&Value::Null);
-    let content = reader.build_content(init, &read)?;
+    let content = reader.build_history_ops(init, &read)?;
     Ok(History { id, events, content })
 }
 
@@ -247,9 +247,9 @@ struct OpInterpreter {
 }
 
 impl OpInterpreter {
-    fn build_content(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<Content, String> {
+    fn build_history_ops(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<HistoryOps, String> {
         if self.model == JsonlModel::Kafka {
-            return Ok(Content::Kafka(self.parse_kafka_ops(ops)?));
+            return Ok(HistoryOps::Kafka(self.parse_kafka_ops(ops)?));
         }
         let at = |i: usize| move |why| format!("op {}: {why}", i + 1);
         let mut parts: BTreeMap<Option<&str>, Subhistory> = BTreeMap::new();
@@ -264,7 +264,7 @@ impl OpInterpreter {
         if parts.is_empty() {
             self.initial_value(init, None)?;
         }
-        Ok(Content::Parts(parts.into_values().collect()))
+        Ok(HistoryOps::Parts(parts.into_values().collect()))
     }
 
     fn initial_value(&self, init: &Value, key: Option<&str>) -> Result<Datum, String> {

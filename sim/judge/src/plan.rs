@@ -3,8 +3,8 @@
 //! without a result are dropped.
 //!
 //! Four tables drive pruning. For each value they count the remaining operations that must observe
-//! it (`needed_class`), could use it (`wanted_class`), have a result that depends on not observing
-//! it (`excluded_class`), and produce it (`produced_class`). The counts are exact if nothing is
+//! it (`needed_value_class`), could use it (`wanted_value_class`), have a result that depends on not observing
+//! it (`excluded_value_class`), and produce it (`produced_value_class`). The counts are exact if nothing is
 //! appended. With appends, pruning uses the prefixes of read results and the positions returned by
 //! appends. Operations with the same `effect_id` differ only in their time intervals.
 
@@ -44,19 +44,19 @@ pub(crate) struct SearchTask {
     /// The task's contribution to the hash of a set of operations.
     pub zobrist_key: u128,
     pub effect_id: u32,
-    pub needed_class: Option<u32>,
-    pub wanted_class: Option<u32>,
-    pub produced_class: Option<u32>,
+    pub needed_value_class: Option<u32>,
+    pub wanted_value_class: Option<u32>,
+    pub produced_value_class: Option<u32>,
     /// The expected value of a compare-and-set that failed or has no result. It is a no-op only if
     /// the current value differs.
-    pub excluded_class: Option<u32>,
+    pub excluded_value_class: Option<u32>,
     /// Whether the operation has a result that constrains the order.
     pub has_result: bool,
     /// For a write or compare-and-set in a history with appends: the paths that its value is a
     /// prefix of.
     pub prefix_of_paths: Vec<u32>,
     /// For a write or append in a history with both: the paths that may contain its value.
-    pub used_by_paths: Vec<u32>,
+    pub observing_paths: Vec<u32>,
     /// For a read in a history with appends: the index of its path.
     pub path_index: u32,
 }
@@ -106,9 +106,9 @@ pub(crate) struct SearchPlan {
     pub equality_only: bool,
     /// Whether each task's `prefix_of_paths` was computed.
     pub has_prefix_paths: bool,
-    /// Whether the history has both appends and writes, and each task's `used_by_paths` was
+    /// Whether the history has both appends and writes, and each task's `observing_paths` was
     /// computed.
-    pub mixes_appends_and_writes: bool,
+    pub has_observing_paths: bool,
     pub append_paths: Vec<AppendPath>,
     /// The read tasks, in completion order.
     pub read_tasks: Vec<u32>,
@@ -133,7 +133,7 @@ impl SearchPlan {
             uses_lists: grows && uses_lists(part),
             equality_only: true,
             has_prefix_paths: true,
-            mixes_appends_and_writes: false,
+            has_observing_paths: false,
             append_paths: Vec::new(),
             read_tasks: Vec::new(),
             appends_per_position: BTreeMap::new(),
@@ -177,14 +177,14 @@ impl SearchPlan {
         let mut earliest = vec![i64::MAX; self.value_class_count];
         earliest[self.init_value_class as usize] = i64::MIN;
         for task in &self.tasks {
-            if let Some(class) = task.produced_class {
+            if let Some(class) = task.produced_value_class {
                 let earliest = &mut earliest[class as usize];
                 *earliest = task.call.min(*earliest);
             }
         }
         let late = |class: u32, ret: i64| earliest[class as usize] > ret;
         let hopeless =
-            self.tasks.iter().any(|t| t.needed_class.is_some_and(|class| late(class, t.ret)));
+            self.tasks.iter().any(|t| t.needed_value_class.is_some_and(|class| late(class, t.ret)));
         hopeless.then_some(i64::MIN)
     }
 
@@ -200,11 +200,12 @@ impl SearchPlan {
             task.zobrist_key = mix_hash(mix_hash(0x000b_1750, i as u64), 1);
             let (tag, a, b) = match &task.kind {
                 TaskKind::Read(found) => {
-                    (task.needed_class, task.wanted_class) = (class(found), class(found));
+                    (task.needed_value_class, task.wanted_value_class) =
+                        (class(found), class(found));
                     (0, found.hash, 0)
                 }
                 TaskKind::Write(value) => {
-                    task.produced_class = class(value);
+                    task.produced_value_class = class(value);
                     (1, value.hash, 0)
                 }
                 TaskKind::Append { item_state, returned_position, .. } => {
@@ -212,14 +213,15 @@ impl SearchPlan {
                 }
                 TaskKind::Cas { old, new, succeeded } => {
                     if *succeeded != Some(false) {
-                        (task.wanted_class, task.produced_class) = (class(old), class(new));
+                        (task.wanted_value_class, task.produced_value_class) =
+                            (class(old), class(new));
                     }
                     if *succeeded == Some(true) {
-                        task.needed_class = class(old);
+                        task.needed_value_class = class(old);
                     }
                     let open = task.is_required && succeeded.is_none();
                     if open || *succeeded == Some(false) {
-                        task.excluded_class = class(old);
+                        task.excluded_value_class = class(old);
                     }
                     self.equality_only &= !open && *succeeded != Some(false);
                     (if open { 4 } else { 3 }, old.hash, new.hash)
@@ -240,10 +242,10 @@ impl SearchPlan {
         // An optional compare-and-set wants its old value only if its new value is wanted.
         let optional = self.tasks.iter().filter(|t| !t.is_required);
         let mut sources: Vec<(u32, u32)> =
-            optional.filter_map(|t| t.produced_class.zip(t.wanted_class)).collect();
+            optional.filter_map(|t| t.produced_value_class.zip(t.wanted_value_class)).collect();
         sources.sort_unstable();
         let required = self.tasks.iter().filter(|t| t.is_required);
-        let mut pending: Vec<u32> = required.filter_map(|t| t.wanted_class).collect();
+        let mut pending: Vec<u32> = required.filter_map(|t| t.wanted_value_class).collect();
         while let Some(class) = pending.pop() {
             if !std::mem::replace(&mut wanted[class as usize], true) {
                 let from = &sources[sources.partition_point(|(new, _)| *new < class)..];
@@ -251,8 +253,7 @@ impl SearchPlan {
                     .extend(from.iter().take_while(|(new, _)| *new == class).map(|(_, old)| old));
             }
         }
-        let unwanted =
-            |t: &SearchTask| matches!(t.produced_class, Some(class) if !wanted[class as usize]);
+        let unwanted = |t: &SearchTask| matches!(t.produced_value_class, Some(class) if !wanted[class as usize]);
         self.tasks.retain(|t| t.is_required || !unwanted(t));
     }
 
@@ -287,7 +288,7 @@ impl SearchPlan {
         }
         reads.sort_by_key(|i| self.tasks[*i as usize].ret);
         self.read_tasks = reads;
-        let producers = self.tasks.iter().filter(|t| t.produced_class.is_some()).count();
+        let producers = self.tasks.iter().filter(|t| t.produced_value_class.is_some()).count();
         self.has_prefix_paths = producers * self.append_paths.len() <= MAX_PREFIX_PAIRS;
         for task in &mut self.tasks {
             if let TaskKind::Append { returned_position: Some(at), .. } = task.kind {
@@ -302,17 +303,17 @@ impl SearchPlan {
                 task.prefix_of_paths = begins.map(|(i, _)| i as u32).collect();
             }
         }
-        self.mixes_appends_and_writes = self.has_prefix_paths
+        self.has_observing_paths = self.has_prefix_paths
             && producers > 0
             && self.appends_per_position.is_empty()
             && self.equality_only;
-        if self.mixes_appends_and_writes {
-            self.compute_used_by_paths(part);
+        if self.has_observing_paths {
+            self.compute_observing_paths(part);
         }
     }
 
     /// Computes which paths may contain each written or appended value.
-    fn compute_used_by_paths(&mut self, part: &Subhistory) {
+    fn compute_observing_paths(&mut self, part: &Subhistory) {
         let mut results = vec![&Datum::Absent; self.append_paths.len()];
         for i in &self.read_tasks {
             let task = &self.tasks[*i as usize];
@@ -321,7 +322,7 @@ impl SearchPlan {
             }
         }
         for (path, found) in self.append_paths.iter_mut().zip(&results) {
-            path.append_steps = append_steps_to(&self.tasks, found);
+            path.append_steps = appends_leading_to(&self.tasks, found);
         }
         for (i, task) in self.tasks.iter_mut().enumerate() {
             if let TaskKind::Write(value) = task.kind {
@@ -331,7 +332,7 @@ impl SearchPlan {
                         .push((i as u32, value.len as u32));
                 }
             }
-            task.used_by_paths = match &task.kind {
+            task.observing_paths = match &task.kind {
                 TaskKind::Append { item, .. } => {
                     let holds = |found: &&Datum| match (found, item) {
                         (Datum::Text(text), Datum::Text(item)) => text.contains(item.as_str()),
@@ -348,7 +349,7 @@ impl SearchPlan {
 }
 
 /// Returns the appends that may lead to `found`, as (length before, effect, length after).
-fn append_steps_to(tasks: &[SearchTask], found: &Datum) -> Vec<(u32, u32, u32)> {
+fn appends_leading_to(tasks: &[SearchTask], found: &Datum) -> Vec<(u32, u32, u32)> {
     let items: BTreeMap<u32, &Datum> = tasks
         .iter()
         .filter_map(|task| match &task.kind {
@@ -434,13 +435,13 @@ fn op_to_task(op_index: usize, op: &Op) -> Option<SearchTask> {
         op_index,
         zobrist_key: 0,
         effect_id: 0,
-        needed_class: None,
-        wanted_class: None,
-        produced_class: None,
-        excluded_class: None,
+        needed_value_class: None,
+        wanted_value_class: None,
+        produced_value_class: None,
+        excluded_value_class: None,
         has_result: bound,
         prefix_of_paths: Vec::new(),
-        used_by_paths: Vec::new(),
+        observing_paths: Vec::new(),
         path_index: 0,
     })
 }

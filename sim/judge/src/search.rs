@@ -74,7 +74,7 @@ pub(crate) struct LinearizationSearch<'a> {
     next_entry: Vec<u32>,
     prev_entry: Vec<u32>,
     /// Per entry: its task, and whether it is a call.
-    list_entries: Vec<(u32, bool)>,
+    event_list_entries: Vec<(u32, bool)>,
     call_entry: Vec<u32>,
     return_entry: Vec<u32>,
     /// Per task: the call entries that join the list once it is done. Empty without program order.
@@ -82,23 +82,23 @@ pub(crate) struct LinearizationSearch<'a> {
     is_linearized: Vec<bool>,
     linearized_trail: Vec<u32>,
     linearized_hash: u128,
-    needed_by: Vec<u32>,
-    wanted_by: Vec<u32>,
-    produced_by: Vec<u32>,
-    excluded_by: Vec<u32>,
+    needed_by_counts: Vec<u32>,
+    wanted_by_counts: Vec<u32>,
+    produced_by_counts: Vec<u32>,
+    excluded_by_counts: Vec<u32>,
     /// The number of remaining tasks that exclude a value.
     excluding_task_count: usize,
     strategy: SearchStrategy,
     /// Per path (a read's result): the number of remaining writes that produce a prefix of it.
     prefix_writes_per_path: Vec<u32>,
     /// Per path: the number of remaining reads that returned it.
-    reads_per_path: Vec<u32>,
+    reads_per_append_path: Vec<u32>,
     /// Per effect: the number of remaining tasks that have it.
     tasks_per_effect: Vec<u32>,
     /// Scratch space: which lengths of a value are reachable.
     reachable_lengths: Vec<bool>,
     /// The number of remaining required tasks whose response must be checked.
-    unchecked_responses: usize,
+    remaining_response_count: usize,
     /// The number of remaining reads and compare-and-sets.
     remaining_observers: usize,
     /// All reads before this index are linearized.
@@ -126,11 +126,11 @@ impl<'a> LinearizationSearch<'a> {
         }
         events.sort_unstable();
         let count = events.len() as u32;
-        let mut list_entries = vec![(u32::MAX, false)];
+        let mut event_list_entries = vec![(u32::MAX, false)];
         let mut call_entry = vec![SENTINEL_ENTRY; n];
         let mut return_entry = vec![SENTINEL_ENTRY; n];
         for (at, (_, returns, task)) in (1..).zip(&events) {
-            list_entries.push((*task, !returns));
+            event_list_entries.push((*task, !returns));
             let place = if *returns { &mut return_entry } else { &mut call_entry };
             place[*task as usize] = at;
         }
@@ -138,24 +138,24 @@ impl<'a> LinearizationSearch<'a> {
             plan,
             next_entry: (1..=count).chain([SENTINEL_ENTRY]).collect(),
             prev_entry: [count].into_iter().chain(0..count).collect(),
-            list_entries,
+            event_list_entries,
             call_entry,
             return_entry,
             waiting_successors: Vec::new(),
             is_linearized: vec![false; n],
             linearized_trail: Vec::with_capacity(n),
             linearized_hash: 0,
-            needed_by: vec![0; plan.value_class_count],
-            wanted_by: vec![0; plan.value_class_count],
-            produced_by: vec![0; plan.value_class_count],
-            excluded_by: vec![0; plan.value_class_count],
+            needed_by_counts: vec![0; plan.value_class_count],
+            wanted_by_counts: vec![0; plan.value_class_count],
+            produced_by_counts: vec![0; plan.value_class_count],
+            excluded_by_counts: vec![0; plan.value_class_count],
             excluding_task_count: 0,
             strategy,
             prefix_writes_per_path: vec![0; plan.append_paths.len()],
-            reads_per_path: vec![0; plan.append_paths.len()],
+            reads_per_append_path: vec![0; plan.append_paths.len()],
             tasks_per_effect: vec![0; plan.effect_count],
             reachable_lengths: Vec::new(),
-            unchecked_responses: 0,
+            remaining_response_count: 0,
             remaining_observers: 0,
             first_remaining_read: 0,
             candidates: Vec::new(),
@@ -174,23 +174,25 @@ impl<'a> LinearizationSearch<'a> {
     fn update_counters(&mut self, task: usize, by: i32) {
         let task = &self.plan.tasks[task];
         let add = |n: &mut u32| *n = n.wrapping_add_signed(by);
-        task.needed_class.iter().for_each(|c| add(&mut self.needed_by[*c as usize]));
-        task.wanted_class.iter().for_each(|c| add(&mut self.wanted_by[*c as usize]));
-        task.produced_class.iter().for_each(|c| add(&mut self.produced_by[*c as usize]));
-        if let Some(c) = task.excluded_class {
-            add(&mut self.excluded_by[c as usize]);
+        task.needed_value_class.iter().for_each(|c| add(&mut self.needed_by_counts[*c as usize]));
+        task.wanted_value_class.iter().for_each(|c| add(&mut self.wanted_by_counts[*c as usize]));
+        task.produced_value_class
+            .iter()
+            .for_each(|c| add(&mut self.produced_by_counts[*c as usize]));
+        if let Some(c) = task.excluded_value_class {
+            add(&mut self.excluded_by_counts[c as usize]);
             self.excluding_task_count = self.excluding_task_count.wrapping_add_signed(by as isize);
         }
         task.prefix_of_paths
             .iter()
             .for_each(|p| add(&mut self.prefix_writes_per_path[*p as usize]));
         if self.plan.has_appends && matches!(task.kind, TaskKind::Read(_)) {
-            add(&mut self.reads_per_path[task.path_index as usize]);
+            add(&mut self.reads_per_append_path[task.path_index as usize]);
         }
         add(&mut self.tasks_per_effect[task.effect_id as usize]);
         let one = by as isize;
         if task.has_result {
-            self.unchecked_responses = self.unchecked_responses.wrapping_add_signed(one);
+            self.remaining_response_count = self.remaining_response_count.wrapping_add_signed(one);
         }
         if matches!(task.kind, TaskKind::Read(_) | TaskKind::Cas { .. }) {
             self.remaining_observers = self.remaining_observers.wrapping_add_signed(one);
@@ -234,7 +236,7 @@ impl<'a> LinearizationSearch<'a> {
                 self.relink_entry(self.return_entry[i]);
             }
             self.relink_entry(self.call_entry[i]);
-            self.unlink_successors(i);
+            self.unrelease_successors(i);
             self.is_linearized[i] = false;
             self.linearized_hash ^= self.plan.tasks[i].zobrist_key;
             self.update_counters(i, 1);
@@ -280,7 +282,7 @@ impl<'a> LinearizationSearch<'a> {
     /// Returns the state and value class after applying the candidate `task`.
     fn state_after_task(&self, task: u32, state: HashedValue, class: u32) -> (HashedValue, u32) {
         let task = &self.plan.tasks[task as usize];
-        let made = task.produced_class.unwrap_or(class);
+        let made = task.produced_value_class.unwrap_or(class);
         match &task.kind {
             TaskKind::Write(value) => (*value, made),
             TaskKind::Append { item, item_state: own, .. } => {
@@ -306,7 +308,7 @@ impl<'a> LinearizationSearch<'a> {
         let first_return = self.linearize_read_only(state);
         *budget = budget.checked_sub(NODE_COST + std::mem::take(&mut self.uncharged_cost))?;
         self.furthest_position = self.furthest_position.max(first_return);
-        if self.unchecked_responses == 0 {
+        if self.remaining_response_count == 0 {
             return Some(NodeOutcome::Solved);
         }
         let wanted = self.is_value_wanted(state, value_class);
@@ -332,7 +334,7 @@ impl<'a> LinearizationSearch<'a> {
         let tasks = &self.plan.tasks;
         let mut candidates = std::mem::take(&mut self.candidates);
         if self.strategy == SearchStrategy::ReadGuided {
-            let pending = self.pending_read_paths();
+            let pending = self.pending_read_append_paths();
             self.uncharged_cost += (pending.len() * (candidates.len() - candidates_start)) as u64;
             candidates[candidates_start..].sort_by_cached_key(|t| {
                 let next_state = self.state_after_task(*t, state, value_class).0;
@@ -375,25 +377,30 @@ impl<'a> LinearizationSearch<'a> {
         if !self.plan.has_appends {
             return !self.is_unobserved(class);
         }
-        if !self.plan.mixes_appends_and_writes {
+        if !self.plan.has_observing_paths {
             return true;
         }
         self.uncharged_cost += 1 + self.plan.append_paths.len() as u64 / 2;
-        let paths = self.plan.append_paths.iter().zip(&self.reads_per_path);
+        let paths = self.plan.append_paths.iter().zip(&self.reads_per_append_path);
         paths.into_iter().any(|(path, readers)| *readers > 0 && path.is_reachable_from(state))
     }
 
     /// Whether no remaining task wants or excludes this value class.
     fn is_unobserved(&self, class: u32) -> bool {
-        self.wanted_by[class as usize] == 0 && self.excluded_by[class as usize] == 0
+        self.wanted_by_counts[class as usize] == 0 && self.excluded_by_counts[class as usize] == 0
     }
 
     /// Whether no remaining task could use the value that `task` wrote.
     fn is_output_unused(&self, task: u32) -> bool {
         let task = &self.plan.tasks[task as usize];
         match self.plan.has_appends {
-            false => task.produced_class.is_none_or(|made| self.wanted_by[made as usize] == 0),
-            true => task.used_by_paths.iter().all(|path| self.reads_per_path[*path as usize] == 0),
+            false => task
+                .produced_value_class
+                .is_none_or(|made| self.wanted_by_counts[made as usize] == 0),
+            true => task
+                .observing_paths
+                .iter()
+                .all(|path| self.reads_per_append_path[*path as usize] == 0),
         }
     }
 
@@ -432,7 +439,7 @@ impl<'a> LinearizationSearch<'a> {
             let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
             let before = self.linearized_trail.len();
             while entry != SENTINEL_ENTRY {
-                let (task, calls) = self.list_entries[entry as usize];
+                let (task, calls) = self.event_list_entries[entry as usize];
                 if !calls {
                     break;
                 }
@@ -452,7 +459,7 @@ impl<'a> LinearizationSearch<'a> {
                 entry = self.next_entry[entry as usize];
             }
             if self.linearized_trail.len() == before {
-                let (task, _) = self.list_entries[entry as usize];
+                let (task, _) = self.event_list_entries[entry as usize];
                 return self.plan.tasks.get(task as usize).map_or(i64::MAX, |t| t.ret);
             }
         }
@@ -464,7 +471,7 @@ impl<'a> LinearizationSearch<'a> {
         let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
         let mut spare = false;
         while entry != SENTINEL_ENTRY {
-            let (task, calls) = self.list_entries[entry as usize];
+            let (task, calls) = self.event_list_entries[entry as usize];
             if !calls {
                 break;
             }
@@ -490,7 +497,7 @@ impl<'a> LinearizationSearch<'a> {
             // Writes of values that no task distinguishes count as one effect.
             let unobserved = !self.plan.has_appends
                 && matches!(t.kind, TaskKind::Write(_))
-                && t.produced_class.is_some_and(|made| self.is_unobserved(made));
+                && t.produced_value_class.is_some_and(|made| self.is_unobserved(made));
             let effect = if unobserved { self.plan.effect_count } else { t.effect_id as usize };
             let seen = &mut self.candidate_by_effect[effect];
             if seen.0 != self.node_count {
@@ -510,7 +517,9 @@ impl<'a> LinearizationSearch<'a> {
             TaskKind::Append { returned_position, .. } => {
                 let position_matches = match self.plan.appends_per_position.get(&state.len) {
                     Some(_) if *returned_position == Some(state.len) => true,
-                    Some(_) => returned_position.is_none() && !self.is_position_reserved(state.len),
+                    Some(_) => {
+                        returned_position.is_none() && !self.is_append_position_reserved(state.len)
+                    }
                     None => returned_position.is_none(),
                 };
                 return position_matches
@@ -527,17 +536,17 @@ impl<'a> LinearizationSearch<'a> {
             return true;
         }
         let useless = !t.is_required
-            && self.excluded_by[class as usize] == 0
-            && t.produced_class.is_some_and(|made| self.wanted_by[made as usize] == 0);
+            && self.excluded_by_counts[class as usize] == 0
+            && t.produced_value_class.is_some_and(|made| self.wanted_by_counts[made as usize] == 0);
         let class = class as usize;
         let own = |of: Option<u32>| u32::from(of == Some(class as u32));
-        let needed = self.needed_by[class] - own(t.needed_class);
-        let made = self.produced_by[class] - own(t.produced_class);
+        let needed = self.needed_by_counts[class] - own(t.needed_value_class);
+        let made = self.produced_by_counts[class] - own(t.produced_value_class);
         !useless && (needed == 0 || made > 0)
     }
 
     /// Whether a remaining append returned this position.
-    fn is_position_reserved(&self, position: u64) -> bool {
+    fn is_append_position_reserved(&self, position: u64) -> bool {
         let position_matches = |kind: &TaskKind| matches!(kind, TaskKind::Append { returned_position: Some(at), .. } if *at == position);
         let tasks = self.plan.tasks.iter().zip(&self.is_linearized);
         tasks.into_iter().any(|(t, done)| !done && position_matches(&t.kind))

@@ -36,7 +36,7 @@ pub(crate) fn search_linearization(
     if let Some(furthest_position) = plan.trivial_violation() {
         return SearchResult::NotLinearizable { furthest_position };
     }
-    if plan.mixes_appends_and_writes {
+    if plan.has_observing_paths {
         return match run_strategy_limited(*budget / 2, &plan, SearchStrategy::ReadGuided, budget) {
             SearchResult::BudgetExhausted => {
                 run_strategy(&plan, SearchStrategy::EarliestReturn, budget)
@@ -44,7 +44,7 @@ pub(crate) fn search_linearization(
             found => found,
         };
     }
-    if plan.has_appends || plan.tasks.iter().all(|task| task.excluded_class.is_none()) {
+    if plan.has_appends || plan.tasks.iter().all(|task| task.excluded_value_class.is_none()) {
         return run_strategy(&plan, SearchStrategy::EarliestReturn, budget);
     }
     let each = *budget / CHEAP_BUDGET_DIVISOR;

@@ -14,7 +14,7 @@ type StatesByKey = BTreeMap<String, Value>;
 fn is_linearizable(line: &Value, last: i64) -> bool {
     let called = |op: &&Value| op["status"] != "fail" && op["call"].as_i64().unwrap() <= last;
     let ops: Vec<&Value> = line["ops"].as_array().unwrap().iter().filter(called).collect();
-    any_order_is_valid(line, &ops, last, &mut vec![false; ops.len()], &StatesByKey::new())
+    has_valid_order(line, &ops, last, &mut vec![false; ops.len()], &StatesByKey::new())
 }
 
 /// Returns the position by which the operation must take effect, if any.
@@ -23,7 +23,7 @@ fn latest_effect_position(op: &Value, last: i64) -> Option<i64> {
     (op["status"] == "ok" && ret <= last).then_some(ret)
 }
 
-fn any_order_is_valid(
+fn has_valid_order(
     line: &Value,
     ops: &[&Value],
     last: i64,
@@ -58,7 +58,7 @@ fn any_order_is_valid(
         let mut next_states = states.clone();
         next_states.insert(key, state);
         done[i] = true;
-        let found = any_order_is_valid(line, ops, last, done, &next_states);
+        let found = has_valid_order(line, ops, last, done, &next_states);
         done[i] = false;
         if found {
             return true;

@@ -11,7 +11,7 @@ const BASE_SHAPE: HistoryShape = HistoryShape {
     op_count: 425,
     client_count: 50,
     key_count: 1,
-    distinct_values: 0,
+    value_domain_size: 0,
     read_percent: 50,
     unknown_percent: 5,
     fail_percent: 2,
@@ -65,7 +65,7 @@ fn several_keys_with_fifty_clients_are_decided() {
 fn repeated_values_are_decided() {
     assert_all_decided(
         "puts and appends of five texts to ten keys",
-        HistoryShape { key_count: 10, distinct_values: 5, ..BASE_SHAPE },
+        HistoryShape { key_count: 10, value_domain_size: 5, ..BASE_SHAPE },
     );
 }
 
@@ -73,14 +73,14 @@ fn repeated_values_are_decided() {
 fn registers_with_fifty_clients_are_decided() {
     let register = HistoryShape { model: "register", ..BASE_SHAPE };
     assert_all_decided("distinct values", register.clone());
-    assert_all_decided("three values", HistoryShape { distinct_values: 3, ..register });
+    assert_all_decided("three values", HistoryShape { value_domain_size: 3, ..register });
 }
 
 #[test]
 fn logs_with_fifty_clients_are_decided() {
     let log = HistoryShape { model: "log", ..BASE_SHAPE };
     assert_all_decided("distinct items", log.clone());
-    assert_all_decided("three items", HistoryShape { distinct_values: 3, ..log });
+    assert_all_decided("three items", HistoryShape { value_domain_size: 3, ..log });
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn cas_with_ten_clients_is_decided() {
     let cas = HistoryShape {
         model: "cas-register",
         client_count: 10,
-        distinct_values: 5,
+        value_domain_size: 5,
         read_percent: 40,
         ..BASE_SHAPE
     };
@@ -99,7 +99,7 @@ fn cas_with_ten_clients_is_decided() {
 fn cas_with_many_clients_is_decided() {
     let cas = HistoryShape {
         model: "cas-register",
-        distinct_values: 5,
+        value_domain_size: 5,
         read_percent: 35,
         unknown_percent: 20,
         ..BASE_SHAPE

@@ -94,7 +94,7 @@ fn keys_are_independent() {
         op_count: 7,
         client_count: 3,
         key_count: 1,
-        distinct_values: 3,
+        value_domain_size: 3,
         read_percent: 50,
         unknown_percent: 15,
         fail_percent: 5,

@@ -20,7 +20,7 @@ pub struct RunOverrides {
     /// A plan file that replaces the scenario's faults.
     pub plan_path: Option<PathBuf>,
     /// Whether to ignore the injected bugs and settings that the plan was recorded with.
-    pub plan_faults_only: bool,
+    pub ignore_plan_settings: bool,
     /// Injected bugs (`--plant`).
     pub injected_bugs: Vec<String>,
     /// Checks to disable (`--mute`).
@@ -45,7 +45,7 @@ impl RunOverrides {
     pub fn merge_plan_settings(&mut self) {
         // A pipe can be read only once.
         let Some(path) =
-            self.plan_path.as_ref().filter(|path| path.is_file() && !self.plan_faults_only)
+            self.plan_path.as_ref().filter(|path| path.is_file() && !self.ignore_plan_settings)
         else {
             return;
         };
@@ -73,14 +73,14 @@ impl RunOverrides {
 
     /// Rejects a plan from a pipe whose injected bugs or settings [`RunOverrides::merge_plan_settings`] could not
     /// apply.
-    pub(crate) fn check_plan_applied(&self, expect: &ExpectedOutcome) -> Result<(), Error> {
+    pub(crate) fn check_plan_settings_merged(&self, expect: &ExpectedOutcome) -> Result<(), Error> {
         let is_set = |set: &String| {
             split_setting(set)
                 .is_some_and(|(key, _)| self.settings.iter().any(|(typed, _)| *typed == key))
         };
         let applied = expect.plants.iter().all(|plant| self.injected_bugs.contains(plant))
             && expect.sets.iter().all(is_set);
-        if applied || self.plan_faults_only {
+        if applied || self.ignore_plan_settings {
             return Ok(());
         }
         Err(Error::usage(
@@ -117,7 +117,7 @@ impl RunOverrides {
             add("--branch", branch.to_string());
         }
         out.extend(
-            (self.plan_faults_only && self.plan_path.is_some())
+            (self.ignore_plan_settings && self.plan_path.is_some())
                 .then(|| "--faults-only".to_string()),
         );
         out

@@ -12,7 +12,7 @@ use seed::scenario::Scenario;
 use crate::hash::short_hash;
 
 /// The command lines of the scenario's nodes and clients.
-fn command_lines(scenario: &Scenario) -> impl Iterator<Item = &str> {
+fn external_command_lines(scenario: &Scenario) -> impl Iterator<Item = &str> {
     let is_command = |key: &str| {
         matches!(key, "cluster.config.run" | "cluster.config.others")
             || (key.starts_with("workload.") && key.ends_with(".run"))
@@ -23,7 +23,7 @@ fn command_lines(scenario: &Scenario) -> impl Iterator<Item = &str> {
 
 /// Returns whether any node or client of the scenario is an external program.
 pub fn has_external_programs(scenario: &Scenario) -> bool {
-    command_lines(scenario).next().is_some()
+    external_command_lines(scenario).next().is_some()
 }
 
 /// Hashes each command's executable and the files among its arguments. Returns `None` if the
@@ -34,8 +34,9 @@ pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
         let arguments = words.map(Path::new).filter(|path| path.is_file()).map(PathBuf::from);
         programs::find(line).into_iter().chain(arguments).collect::<Vec<_>>()
     };
-    let contents =
-        command_lines(scenario).flat_map(files).filter_map(|file| std::fs::read(file).ok());
+    let contents = external_command_lines(scenario)
+        .flat_map(files)
+        .filter_map(|file| std::fs::read(file).ok());
     let hashes: String = contents.map(|bytes| short_hash(&bytes)).collect();
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }

@@ -36,9 +36,9 @@ pub fn inputs_hash(scenario: &Scenario, options: &Options) -> String {
 }
 
 /// A hash of this executable. The version alone does not change during development.
-pub fn build_hash() -> io::Result<String> {
-    static CACHED_BUILD_HASH: OnceLock<String> = OnceLock::new();
-    if let Some(hash) = CACHED_BUILD_HASH.get() {
+pub fn executable_hash() -> io::Result<String> {
+    static CACHED_EXECUTABLE_HASH: OnceLock<String> = OnceLock::new();
+    if let Some(hash) = CACHED_EXECUTABLE_HASH.get() {
         return Ok(hash.clone());
     }
     let mut file = File::open(std::env::current_exe()?)?;
@@ -47,7 +47,7 @@ pub fn build_hash() -> io::Result<String> {
     loop {
         let n = file.read(&mut buffer)?;
         if n == 0 {
-            return Ok(CACHED_BUILD_HASH.get_or_init(|| digest.hex()).clone());
+            return Ok(CACHED_EXECUTABLE_HASH.get_or_init(|| digest.hex()).clone());
         }
         digest.add(|b| b.extend_from_slice(&buffer[..n]));
     }

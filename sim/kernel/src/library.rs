@@ -105,7 +105,7 @@ impl Library {
         paths.sort_by_key(|path| (path.extension().is_some_and(|e| e == "toml"), path.clone()));
         // In the released version, report files were named by number.
         let canonical_name = |stem: String| match is_reports {
-            true => self.registry.report(&stem).0.to_string(),
+            true => self.registry.lookup_published_report(&stem).0.to_string(),
             false => stem,
         };
         paths
@@ -136,7 +136,11 @@ impl Library {
 
     /// Returns the file name and text of a report's layout.
     pub fn report_layout_text(&self, name: &str) -> Result<(String, String), LoadError> {
-        self.read_named(self.reports_dir(), &self.registry.documents, self.registry.report(name).0)
+        self.read_named(
+            self.reports_dir(),
+            &self.registry.documents,
+            self.registry.lookup_published_report(name).0,
+        )
     }
 
     /// The released name of [`Self::report_layout_text`].
@@ -147,7 +151,11 @@ impl Library {
 
     /// The title of a report; `None` if its file cannot be read.
     pub fn report_title(&self, name: &str) -> Option<String> {
-        self.title_in(self.reports_dir(), &self.registry.documents, self.registry.report(name).0)
+        self.title_in(
+            self.reports_dir(),
+            &self.registry.documents,
+            self.registry.lookup_published_report(name).0,
+        )
     }
 
     /// The released name of [`Self::report_title`].
@@ -288,7 +296,7 @@ impl Library {
         for (key, value) in sets {
             match key.as_str() {
                 "profile" => doc.set(key, value),
-                name if machine::MEASURED_COSTS_KEYS.contains(&name) => {
+                name if machine::MEASURED_COSTS_SET_KEYS.contains(&name) => {
                     doc.set("profile.measured", value)
                 }
                 _ => {}
@@ -296,7 +304,7 @@ impl Library {
         }
         self.add_profile(&mut doc)?;
         let mut full = doc.clone();
-        full.promote_table(FULL_SCALE_TABLE);
+        full.overlay_table_on_root(FULL_SCALE_TABLE);
         full.set("scale", "1");
         if doc.has_table(FULL_SCALE_TABLE) {
             // Report errors in `[full]` even if full scale was not requested.

@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::error::Error;
 use crate::external_programs::external_programs_hash;
 use crate::files::write_atomically;
-use crate::hash::{build_hash, scenario_digest, short_hash};
+use crate::hash::{executable_hash, scenario_digest, short_hash};
 
 /// The first line of the file that accompanies a list of failed seeds.
 const SIDECAR_HEADER: &str = "origin 1";
@@ -51,7 +51,7 @@ impl RunOrigin {
         let version = env!("CARGO_PKG_VERSION").to_string();
         let programs = external_programs_hash(scenario).unwrap_or_default();
         let build =
-            build_hash().map_or("unknown".to_string(), |hash| build_id(&(hash + &programs)));
+            executable_hash().map_or("unknown".to_string(), |hash| build_id(&(hash + &programs)));
         RunOrigin { version, build, scenario: values.hex()[..16].to_string() }
     }
 

@@ -50,7 +50,7 @@ fn build_expect_table(
         mute: changes.muted_checks.clone(),
         weave: changes.interleaving,
         digest: digest.to_string(),
-        envelope: saved_plans::current_envelope(root, scenario)?,
+        envelope: saved_plans::current_dependency_hashes(root, scenario)?,
     })
 }
 

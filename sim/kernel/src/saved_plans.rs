@@ -63,7 +63,7 @@ const SAME_NAME_PLANS_MAX: u32 = 100;
 const INTERLEAVING_RETRIES_MAX: u64 = 16;
 /// The budget of extra interleavings that all plans without an injected bug share. Each plan gets
 /// at least one.
-const SHARED_RETRY_BUDGET: u64 = 64;
+const SHARED_INTERLEAVING_RETRIES: u64 = 64;
 
 host::settings! {
     /// The result of replaying a saved plan.
@@ -75,12 +75,12 @@ host::settings! {
         /// The plan no longer fails.
         Passes = "passes",
         /// The check still catches the plan's injected bug, as it should.
-        Caught = "caught",
+        BugCaught = "caught",
         /// The plan's injected bug no longer causes the recorded failure, although the code and
         /// scenario are unchanged.
-        Escaped = "escaped",
+        BugEscaped = "escaped",
         /// The plan no longer triggers its injected bug, after a change to the code or scenario.
-        Missed = "missed",
+        BugNotTriggered = "missed",
         /// The plan cannot be run, because it was saved with different code or a different
         /// scenario.
         Unreadable = "unreadable",
@@ -137,8 +137,8 @@ pub fn replay_saved_plans(
     files.sort();
     let plans: Vec<_> = files.iter().map(|f| session.load_plan(&root.join(f), scenario)).collect();
     let failures = plans.iter().flatten().filter_map(|plan| plan.expect.as_ref());
-    let real_failure_plans = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
-    let policy = ReplayPolicy { renew_envelopes: renew, real_failure_plans };
+    let real_failure_plan_count = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
+    let policy = ReplayPolicy { renew_envelopes: renew, real_failure_plan_count };
     let mut replayed = Vec::new();
     for (file, plan) in files.into_iter().zip(plans) {
         let run = plan.and_then(|plan| {
@@ -151,9 +151,13 @@ pub fn replay_saved_plans(
         });
         match run {
             Ok(run) => replayed.extend(run),
-            Err(error) => {
-                replayed.push(report_unreadable(session, scenario_name, scenario, file, error)?)
-            }
+            Err(error) => replayed.push(report_unreadable_if_stale(
+                session,
+                scenario_name,
+                scenario,
+                file,
+                error,
+            )?),
         }
     }
     Ok(replayed)
@@ -164,12 +168,12 @@ pub fn replay_saved_plans(
 #[derive(Clone, Copy)]
 struct ReplayPolicy {
     renew_envelopes: bool,
-    real_failure_plans: u64,
+    real_failure_plan_count: u64,
 }
 
 /// Reports a plan that cannot be run as `unreadable` if its envelope is stale. Otherwise the plan
 /// is simply invalid, and `error` is returned.
-fn report_unreadable(
+fn report_unreadable_if_stale(
     session: &Session,
     scenario_name: &str,
     scenario: &Scenario,
@@ -187,19 +191,21 @@ fn report_unreadable(
     let sets = reader.read_list("expect", "sets");
     let sets: Vec<(String, String)> = sets.iter().filter_map(|set| split_setting(set)).collect();
     let current = match session.load_scenario(scenario_name, &sets) {
-        Ok(scenario) => current_envelope(&root, &scenario)?,
+        Ok(scenario) => current_dependency_hashes(&root, &scenario)?,
         // The saved settings once loaded, so the scenario has changed. Hash it without them.
-        Err(_) => current_envelope(&root, scenario)?,
+        Err(_) => current_dependency_hashes(&root, scenario)?,
     };
-    let stale = changed_envelope_keys(&recorded, &current);
+    let stale = changed_dependencies(&recorded, &current);
     if recorded.is_empty() || stale.is_empty() {
         return Err(error);
     }
     let check = reader.read_scalar("expect", "check").unwrap_or_else(|| "-".to_string());
-    let again =
-        format!("{} run {} --plan {}", session.registry.program(), shell_quote(scenario_name), {
-            shell_quote(&file.display().to_string())
-        });
+    let again = format!(
+        "{} run {} --plan {}",
+        session.registry.launch_command(),
+        shell_quote(scenario_name),
+        { shell_quote(&file.display().to_string()) }
+    );
     let status = PlanReplayStatus::Unreadable;
     let why = Some(error.message);
     Ok(PlanReplayReport { file, status, stale, renewed: false, check, why, code: exit::OK, again })
@@ -208,7 +214,7 @@ fn report_unreadable(
 /// Returns the names of the entries in which two envelopes differ. `build` is ignored, because the
 /// executable's hash varies between machines. It counts only as the value of `nodes`, when there
 /// are no sources.
-fn changed_envelope_keys(
+fn changed_dependencies(
     recorded: &BTreeMap<String, String>,
     current: &BTreeMap<String, String>,
 ) -> Vec<String> {
@@ -276,7 +282,7 @@ fn retries_to_attempt(expect: &ExpectedOutcome, changed: bool, real_failures: u6
         (false, _) => 0,
         (true, false) => INTERLEAVING_RETRIES_MAX,
         (true, true) => {
-            (SHARED_RETRY_BUDGET / real_failures.max(1)).clamp(1, INTERLEAVING_RETRIES_MAX)
+            (SHARED_INTERLEAVING_RETRIES / real_failures.max(1)).clamp(1, INTERLEAVING_RETRIES_MAX)
         }
     }
 }
@@ -297,7 +303,7 @@ fn replay_plan(
     let mut changes = RunOverrides {
         settings: expected_failure.sets.iter().filter_map(|set| split_setting(set)).collect(),
         plan_path: None,
-        plan_faults_only: false,
+        ignore_plan_settings: false,
         injected_bugs: expected_failure.plants.clone(),
         muted_checks: expected_failure.mute.clone(),
         interleaving: expected_failure.weave,
@@ -310,29 +316,29 @@ fn replay_plan(
     let options = session.run_options(&scenario, seed, &changes, Trace::Off);
     let options = options.map_err(|why| error_with_plan_path(&file, why))?;
     let options = Options { plan: Some(plan.clone()), ..options };
-    let current = current_envelope(&session.project_root(), &scenario)?;
-    let stale = changed_envelope_keys(&expected_failure.envelope, &current);
+    let current = current_dependency_hashes(&session.project_root(), &scenario)?;
+    let stale = changed_dependencies(&expected_failure.envelope, &current);
     let trial = PlanReplayer { session, plan_path: &file, scenario, options, expected_failure };
     let (outcome, weave) = trial.try_reproduce(retries_to_attempt(
         expected_failure,
         !stale.is_empty(),
-        policy.real_failure_plans,
+        policy.real_failure_plan_count,
     ))?;
     let reproduced = trial.is_expected_failure(&outcome);
     let failed = Kind::of(&outcome, &trial.scenario);
     let status = match (reproduced, expected_failure.plants.is_empty(), &failed) {
         (true, true, _) => PlanReplayStatus::Fails,
-        (true, false, _) => PlanReplayStatus::Caught,
+        (true, false, _) => PlanReplayStatus::BugCaught,
         (false, true, Some(_)) => PlanReplayStatus::FailsOtherwise,
         (false, true, None) => PlanReplayStatus::Passes,
-        (false, false, _) if stale.is_empty() => PlanReplayStatus::Escaped,
-        (false, false, _) => PlanReplayStatus::Missed,
+        (false, false, _) if stale.is_empty() => PlanReplayStatus::BugEscaped,
+        (false, false, _) => PlanReplayStatus::BugNotTriggered,
     };
     let code = match status {
         PlanReplayStatus::Fails | PlanReplayStatus::FailsOtherwise => outcome.exit_code(),
         // The envelope does not cover the libraries and modules that a program loads.
         PlanReplayStatus::Passes if has_external_programs(&trial.scenario) => exit::OK,
-        PlanReplayStatus::Passes | PlanReplayStatus::Escaped if stale.is_empty() => {
+        PlanReplayStatus::Passes | PlanReplayStatus::BugEscaped if stale.is_empty() => {
             exit::NONDETERMINISM
         }
         _ => exit::OK,
@@ -355,10 +361,10 @@ fn replay_plan(
     (changes.plan_path, changes.interleaving) = (Some(file.clone()), weave);
     // Interleaving 0 is omitted from the command, so the plan's recorded interleaving would
     // otherwise apply.
-    changes.plan_faults_only = weave == 0 && expected_failure.weave != 0;
+    changes.ignore_plan_settings = weave == 0 && expected_failure.weave != 0;
     let again = format!(
         "{} run {}{}",
-        session.registry.program(),
+        session.registry.launch_command(),
         shell_quote(scenario_name),
         changes.to_shell_arguments()
     );
@@ -416,7 +422,7 @@ fn sanitise_file_name(name: &str) -> String {
 }
 
 /// Returns the current envelope: named hashes of everything that a plan's outcome depends on.
-pub fn current_envelope(
+pub fn current_dependency_hashes(
     root: &Path,
     scenario: &Scenario,
 ) -> Result<BTreeMap<String, String>, Error> {

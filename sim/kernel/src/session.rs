@@ -123,7 +123,7 @@ impl Session {
         let plan =
             changes.plan_path.as_deref().map(|path| self.load_plan(path, scenario)).transpose()?;
         if let Some(expect) = plan.as_ref().and_then(|plan| plan.expect.as_ref()) {
-            changes.check_plan_applied(expect)?;
+            changes.check_plan_settings_merged(expect)?;
         }
         let planned = plan.as_ref().and_then(|p| p.seed);
         let planned_branch = plan.as_ref().and_then(|p| p.branch);

@@ -7,9 +7,7 @@ mod search;
 mod strategy;
 mod trial;
 
-pub use search::{
-    FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrink_and_measure,
-};
+pub use search::{FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrunk_size};
 pub use strategy::{FailingCase, Failure, ShrinkCase, ShrinkJudge, infer_event_trigger, shrink};
 
 // Released names.

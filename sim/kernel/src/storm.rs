@@ -65,7 +65,7 @@ pub struct StormConfig {
     /// Whether to skip the check `linearizable`.
     pub allow_stale_reads: bool,
     /// Keys of `[check]` with their values.
-    pub check_settings: Vec<(&'static str, String)>,
+    pub check_table_entries: Vec<(&'static str, String)>,
 }
 
 /// The defaults for a well-known server, which is recognised by its program name.
@@ -116,7 +116,7 @@ impl StormConfig {
             load_duration: Duration::from_secs(5),
             final_fault_only: false,
             allow_stale_reads: false,
-            check_settings: Vec::new(),
+            check_table_entries: Vec::new(),
         }
     }
 
@@ -254,7 +254,7 @@ impl StormConfig {
         format!(
             "[check]\nalways = [{}]\n{}",
             always.join(", "),
-            format_toml_assignments(&self.check_settings)
+            format_toml_assignments(&self.check_table_entries)
         )
     }
 

@@ -14,7 +14,7 @@ use crate::session::Session;
 
 /// The scenarios of the tour, each with its fix. There is at least one.
 pub struct ScenarioTour {
-    scenarios_with_fixes: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
+    scenario_fix_pairs: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
 }
 
 /// The result of a tour.
@@ -47,26 +47,26 @@ pub struct TourRun {
 impl ScenarioTour {
     /// Loads the tour. Fails if no scenario belongs to it.
     pub fn load(session: &Session) -> Result<ScenarioTour, Error> {
-        let mut scenarios_with_fixes = Vec::new();
+        let mut scenario_fix_pairs = Vec::new();
         for name in session.library.scenario_names() {
             let failure = session.load_scenario(&name, &[])?;
             if failure.shows.as_ref().is_some_and(|shows| shows.tour > 0) {
                 let fix = session.load_fix_scenario(&failure)?;
-                scenarios_with_fixes.push((failure, fix));
+                scenario_fix_pairs.push((failure, fix));
             }
         }
-        scenarios_with_fixes
+        scenario_fix_pairs
             .sort_by_key(|(failure, _)| failure.shows.as_ref().map(|shows| shows.tour));
-        if scenarios_with_fixes.is_empty() {
+        if scenario_fix_pairs.is_empty() {
             let home = session.registry.home();
             let text = format!(
                 "there is no tour: no scenario in {home}/scenarios has `[shows] tour = 1`; run \
                  `{} list` to see the scenarios",
-                session.registry.program()
+                session.registry.launch_command()
             );
             return Err(Error::usage(text));
         }
-        Ok(ScenarioTour { scenarios_with_fixes })
+        Ok(ScenarioTour { scenario_fix_pairs })
     }
 
     /// The number of runs.
@@ -75,7 +75,7 @@ impl ScenarioTour {
     }
 
     fn scenarios(&self) -> impl Iterator<Item = &Arc<Scenario>> {
-        self.scenarios_with_fixes
+        self.scenario_fix_pairs
             .iter()
             .flat_map(|(failure, fix)| std::iter::once(failure).chain(fix))
     }
@@ -104,7 +104,7 @@ impl ScenarioTour {
             scenario: scenario.clone(),
             outcome: outcomes.next().expect("one outcome per scenario"),
         };
-        let stops = self.scenarios_with_fixes.iter().map(|(failure, fix)| TourStop {
+        let stops = self.scenario_fix_pairs.iter().map(|(failure, fix)| TourStop {
             failing_run: next(failure),
             fixed_run: fix.as_ref().map(&mut next),
         });

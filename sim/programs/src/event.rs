@@ -87,15 +87,15 @@ impl Event for ProgramEvent {
 
     fn facts(&self, facts: &mut DigestWriter<'_>) {
         match self {
-            ProgramEvent::Printed { text } => facts.word(text),
-            ProgramEvent::Unanswered { call, program } => facts.num(*call).word(program),
+            ProgramEvent::Printed { text } => facts.text(text),
+            ProgramEvent::Unanswered { call, program } => facts.num(*call).text(program),
             ProgramEvent::Unserved { why }
             | ProgramEvent::Untold { why }
-            | ProgramEvent::Stuck { why } => facts.word(why),
+            | ProgramEvent::Stuck { why } => facts.text(why),
             ProgramEvent::Ended { code } => facts.num(*code as u64),
-            ProgramEvent::Listens { address, .. } => facts.word(address),
-            ProgramEvent::Damaged { key, value } => facts.word(key).word(value),
-            ProgramEvent::Died { program, signal } => facts.word(program).num(*signal),
+            ProgramEvent::Listens { address, .. } => facts.text(address),
+            ProgramEvent::Damaged { key, value } => facts.text(key).text(value),
+            ProgramEvent::Died { program, signal } => facts.text(program).num(*signal),
         };
     }
 

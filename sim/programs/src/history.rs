@@ -170,8 +170,8 @@ impl Event for HistoryEvent {
     fn facts(&self, facts: &mut DigestWriter<'_>) {
         let note = |facts: &mut DigestWriter<'_>, request: &Request| {
             let key = request.key.as_ref().map(Datum::to_string).unwrap_or_default();
-            facts.word(&request.process).word(&request.f).word(&key);
-            facts.word(&request.input.to_string());
+            facts.text(&request.process).text(&request.f).text(&key);
+            facts.text(&request.input.to_string());
         };
         match self {
             HistoryEvent::RunStarted { is_final } => facts.num(u64::from(*is_final)),
@@ -181,13 +181,13 @@ impl Event for HistoryEvent {
                 facts.num(*id)
             }
             HistoryEvent::Completed { id, kind, output, .. } => {
-                facts.num(*id).word(kind.as_str()).word(&output.to_string())
+                facts.num(*id).text(kind.as_str()).text(&output.to_string())
             }
             HistoryEvent::Reported { request, kind, output } => {
                 note(facts, request);
-                facts.word(kind.as_str()).word(&output.to_string())
+                facts.text(kind.as_str()).text(&output.to_string())
             }
-            HistoryEvent::Rejected { line, .. } => facts.word(line),
+            HistoryEvent::Rejected { line, .. } => facts.text(line),
         };
     }
 

@@ -258,7 +258,7 @@ impl Machine {
     async fn charge(&self, calls: u64) {
         let before = self.host.clock().now();
         let work = Work { kind: "system_calls", bytes: calls };
-        self.host.thread("main").run(work, || ()).await;
+        self.host.thread("main").run_job(work, || ()).await;
         if self.host.clock().now() == before {
             // Without a price time must pass all the same, or who waits for it would wait for ever.
             self.host.clock().sleep(Duration::from_nanos(calls)).await;

@@ -44,7 +44,7 @@ static HOST_SELECTORS: [(&str, &str); 7] = [
 ];
 
 /// The labels of the claims in published reports, by category.
-static CLAIM_LABELS: [(&str, &[GlossaryEntry]); 3] = [
+static PUBLISHED_CLAIM_TERMS: [(&str, &[GlossaryEntry]); 3] = [
     ("role of a claim", &ClaimRole::KEYWORDS),
     ("verdict of a claim", &Verdict::WORDS),
     ("provenance of a published value", &Provenance::KEYWORDS),
@@ -256,7 +256,7 @@ fn non_registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
     all.extend(HOST_SELECTORS.iter().map(|(word, about)| {
         simple_entry("selector", word, &format!("{about} In a fault, write on = \"{word}\"."))
     }));
-    for (kind, words) in CLAIM_LABELS.iter().chain(GLOSSARY_CATEGORIES) {
+    for (kind, words) in PUBLISHED_CLAIM_TERMS.iter().chain(GLOSSARY_CATEGORIES) {
         all.extend(words.iter().map(|(word, about)| simple_entry(kind, word, about)));
     }
     for (name, parameters) in tables().into_iter().filter(|(name, _)| !name.is_empty()) {

@@ -38,11 +38,11 @@ impl InterruptHandler {
         let failure = |e: ctrlc::Error| {
             Error::new(exit::IO, format!("cannot install the signal handler: {e}"))
         };
-        ctrlc::set_handler(move || handler_copy.on_signal()).map_err(failure)?;
+        ctrlc::set_handler(move || handler_copy.handle_signal()).map_err(failure)?;
         Ok(interrupt)
     }
 
-    fn on_signal(&self) {
+    fn handle_signal(&self) {
         self.stop_flag.store(true, Ordering::SeqCst);
         thread::sleep(SIGNAL_GRACE_PERIOD);
         let fallback = lock_ignoring_poison(&self.fallback).take();

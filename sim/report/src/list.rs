@@ -76,10 +76,10 @@ pub fn render_json(session: &Session) -> String {
     let registry = session.registry;
     let [scenarios, studies, reports, nodes, workloads, faults, checks, plants, measures] =
         &list_sections(session);
-    let documents = reports
-        .1
-        .iter()
-        .map(|(name, title)| TitledNameJson { name: registry.report(name).1, title });
+    let documents = reports.1.iter().map(|(name, title)| TitledNameJson {
+        name: registry.lookup_published_report(name).1,
+        title,
+    });
     let mut by_emitter: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (emitters, words) in trigger_event_groups(registry) {
         for emitter in emitters {
@@ -128,6 +128,6 @@ pub fn render_text(session: &Session) -> String {
             wrap_text(&registry.join(", "), 4, 100)
         ));
     }
-    text.push_str(&format!("\nRun `{} explain NAME` for details.\n", registry.program()));
+    text.push_str(&format!("\nRun `{} explain NAME` for details.\n", registry.launch_command()));
     text
 }

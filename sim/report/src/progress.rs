@@ -20,7 +20,10 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `work`. If it takes longer than a second, another thread calls `update` periodically until
 /// it finishes.
-pub fn with_periodic_updates<T>(mut update: impl FnMut() + Send, work: impl FnOnce() -> T) -> T {
+pub fn run_with_progress_updates<T>(
+    mut update: impl FnMut() + Send,
+    work: impl FnOnce() -> T,
+) -> T {
     std::thread::scope(|scope| {
         let (_working, finished) = channel::<()>();
         // If the thread cannot be spawned, the work runs without progress updates.
@@ -205,7 +208,7 @@ mod tests {
     fn long_work_gets_repeated_updates() {
         let (sender, updates) = channel();
         assert_eq!(
-            with_periodic_updates(
+            run_with_progress_updates(
                 move || sender.send(()).unwrap(),
                 || updates.iter().take(2).count()
             ),

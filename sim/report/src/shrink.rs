@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::text::shell_quote;
 use kernel::error::Error;
 use kernel::outcome::{FailureClass, Outcome};
-use kernel::plan::{FiredFault, LatencyMode, When};
+use kernel::plan::{FiredFault, JitterMode, When};
 use kernel::replay::SavedPlan;
 use kernel::shrink::{FailingRunSize, ShrinkResult};
 use serde::Serialize;
@@ -72,8 +72,8 @@ pub fn render_smallest_plan(result: &ShrinkResult, command: &str) -> String {
     let faults = count(faults, "fault");
     let ops = count(ops, "operation");
     let jitter = match plan.sky {
-        LatencyMode::Calm => ", without latency jitter",
-        LatencyMode::Drawn => "",
+        JitterMode::Calm => ", without latency jitter",
+        JitterMode::Drawn => "",
     };
     text.push_str(&format!("  smallest   {faults}, {ops}{jitter}\n"));
     let boot = host::unit::nanos(result.scenario.head.boot);

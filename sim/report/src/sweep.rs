@@ -14,5 +14,5 @@ mod summary;
 
 pub use findings::{CiFiles, CiReporter};
 pub use html::SweepHtmlReport;
-pub use json::summary_json;
+pub use json::render_summary_json_line;
 pub use summary::SweepSummary;

@@ -143,7 +143,7 @@ fn render_next_commands(
         Some(column) => (column, "describe a metric"),
         None => (first, "describe failure 1"),
     };
-    let program = session.registry.program();
+    let program = session.registry.launch_command();
     let seeds = last.ci.seeds.min(20);
     let mut lines = vec![
         (format!("run {} --seed {seed}", shell_quote(first)), "the full report of failure 1"),

@@ -29,7 +29,7 @@ pub fn render_text(
     let Some(mismatch) = &result.mismatch else {
         let verdict = paint.good("SAME");
         let digest = &digest[..12.min(digest.len())];
-        let events = format_thousands(result.event_count);
+        let events = format_thousands(result.digest_entry_count);
         return format!(
             "{verdict}  {scenario} seed {seed}: 3 runs, digest {digest}, {events} events\n"
         );
@@ -59,7 +59,7 @@ pub fn render_json(result: &VerifyResult) -> String {
         seed: result.seed,
         same: result.mismatch.is_none(),
         digest: &result.digest,
-        events: result.event_count,
+        events: result.digest_entry_count,
         difference: result.mismatch.as_ref().map(describe_mismatch),
     })
 }

@@ -6,11 +6,11 @@ use kernel::error::Error;
 use kernel::session::Session;
 use kernel::sweep::batch::{self, BatchEntry, BatchProgress, ScenarioRuns};
 use report::interrupt::InterruptHandler;
-use report::progress::{ProgressLine, with_periodic_updates};
+use report::progress::{ProgressLine, run_with_progress_updates};
 
 /// Runs each order (a scenario and its seeds) on `jobs` worker processes. Returns `None` if
 /// interrupted.
-pub(crate) fn run_batch(
+pub(crate) fn run_scenario_batch(
     session: &Session,
     name: &str,
     orders: &[BatchEntry],
@@ -21,7 +21,7 @@ pub(crate) fn run_batch(
     let mut progress = ProgressLine::for_study_runs(name, total);
     let counters = BatchProgress::default();
     // A single run can take minutes, so the progress line is updated on a timer.
-    let runs = with_periodic_updates(
+    let runs = run_with_progress_updates(
         || {
             progress.tick(
                 counters.finished_seeds.load(Ordering::Relaxed),

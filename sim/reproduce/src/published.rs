@@ -7,7 +7,7 @@
 //!
 //! A row outside its interval, or an order that does not hold, is a result and not a failure. Only
 //! failed runs affect the exit code, as they would in a sweep. A scaled-down scenario runs at full
-//! scale unless [`ReproductionConfig::runs_scaled_down`] is set. Fitting and sensitivity analysis
+//! scale unless [`ReproductionConfig::uses_reduced_scale`] is set. Fitting and sensitivity analysis
 //! always use the scaled-down size.
 
 mod fit;

@@ -23,7 +23,7 @@ const NEVER_COMPLETING_TICKET: Ticket = Ticket::MAX;
 
 /// The backend for one boot of a simulated host.
 pub struct SimBackend {
-    shared: RunHandle,
+    run_handle: RunHandle,
     host_index: usize,
     boot_number: u32,
     host_name: String,
@@ -31,18 +31,18 @@ pub struct SimBackend {
 
 impl SimBackend {
     pub(crate) fn new(
-        shared: RunHandle,
+        run_handle: RunHandle,
         host_index: usize,
         boot_number: u32,
         host_name: String,
     ) -> SimBackend {
-        SimBackend { shared, host_index, boot_number, host_name }
+        SimBackend { run_handle, host_index, boot_number, host_name }
     }
 
     /// Borrows the world, or returns `None` if this boot has ended.
     #[inline(always)]
     fn world_in_this_boot(&self) -> Option<RunStateGuard<World>> {
-        let world = self.shared.try_world()?;
+        let world = self.run_handle.try_world()?;
         world.env.hosts[self.host_index].is_alive_in_boot(self.boot_number).then_some(world)
     }
 
@@ -55,7 +55,7 @@ impl SimBackend {
     /// ended.
     #[inline]
     fn with_world_in_any_boot<T>(&self, act: impl FnOnce(&mut World) -> T) -> Option<T> {
-        self.shared.try_world().map(|mut world| act(&mut world))
+        self.run_handle.try_world().map(|mut world| act(&mut world))
     }
 }
 
@@ -101,7 +101,7 @@ fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
         Op::Join { task } => return env.scheduler.submit_join(host, task),
         Op::Collect => return memory.submit_full_gc(env, cpus, host),
     };
-    env.scheduler.completed_request(host, result)
+    env.scheduler.open_completed_request(host, result)
 }
 
 impl Arm for SimBackend {
@@ -195,7 +195,7 @@ impl Arm for SimBackend {
 
     fn spawn(&self, thread: ThreadId, what: &'static str, task: BoxFuture) -> TaskId {
         let Some(mut world) = self.world_in_this_boot() else { return u64::MAX };
-        spawn_task(self.shared, &mut world, self.host_index, thread, what, task)
+        spawn_task(self.run_handle, &mut world, self.host_index, thread, what, task)
     }
 
     fn cancel(&self, task: TaskId) {
@@ -232,7 +232,7 @@ impl Arm for SimBackend {
             Some(world) => {
                 let owner =
                     world.env.hosts.rng_key(self.host_index) << 32 | u64::from(self.boot_number);
-                world.env.draws.key(stream, owner, hash_pair(key, 0))
+                world.env.rng_streams.key(stream, owner, hash_pair(key, 0))
             }
             None => [0; 32],
         }
@@ -262,7 +262,7 @@ impl Arm for SimBackend {
     }
 
     fn emit(&self, event: &dyn Event) {
-        self.with_world(|world| self.shared.emit_event(world, self.host_index, event));
+        self.with_world(|world| self.run_handle.emit_event(world, self.host_index, event));
     }
 
     fn planted(&self, bug: &'static str) -> bool {

@@ -244,7 +244,7 @@ fn read_claim_row(
     if report_name.trim().is_empty() {
         r.add_problem(&format!("{section}.report"), "a claim needs `report`");
     }
-    let (report, document) = registry.report(&report_name);
+    let (report, document) = registry.lookup_published_report(&report_name);
     let report = report.to_string();
     let document = document.to_string();
     let note = r.read_scalar(section, "note").unwrap_or_default();

@@ -73,7 +73,7 @@ pub(crate) struct EngineConfig {
     pub recovery_phase_ns: Time,
     pub settle_phase_ns: Time,
     /// The name of the check that needs a read-back after the final fault. `None` skips both.
-    pub read_back_check: Option<String>,
+    pub read_back_check_name: Option<String>,
     pub final_fault: FinalFault,
     pub operation_mask: Arc<Mask>,
     /// The scenario's `limits.polls`.
@@ -96,7 +96,7 @@ pub(crate) struct EngineConfig {
 pub(crate) struct EngineReport {
     pub fired_faults: Vec<(usize, FiredFault)>,
     /// The plan entries whose target hosts were all down when they fired.
-    pub fired_on_down_hosts: BTreeSet<usize>,
+    pub entries_fired_on_down_hosts: BTreeSet<usize>,
     pub failure_class: Option<FailureClass>,
     pub snapshot: Option<WorldSnapshot>,
     /// An error in the scenario that was found during the run. If set, the run has no verdict.
@@ -139,7 +139,7 @@ enum RunPhase {
 }
 
 pub(crate) struct Engine {
-    shared: RunHandle,
+    run_handle: RunHandle,
     config: EngineConfig,
     phase: RunPhase,
     phase_name: &'static str,
@@ -160,9 +160,9 @@ pub(crate) struct Engine {
 }
 
 impl Engine {
-    pub fn new(shared: RunHandle, config: EngineConfig) -> Engine {
+    pub fn new(run_handle: RunHandle, config: EngineConfig) -> Engine {
         {
-            let mut world = shared.world();
+            let mut world = run_handle.world();
             for host in world.env.hosts.node_indices() {
                 world.boot_host(host);
             }
@@ -172,7 +172,7 @@ impl Engine {
                 world.env.scheduler.schedule(branch.at, EngineEvent::BranchRng);
             }
             if let Some(at) = config.snapshot_at.filter(|at| *at < Time::MAX) {
-                world.env.scheduler.schedule(at, EngineEvent::Snapshot);
+                world.env.scheduler.schedule(at, EngineEvent::SnapshotAndFinish);
             }
             world.env.scheduler.schedule(0, EngineEvent::AdvancePhase);
             if let Some(at) = config.stop_at {
@@ -183,7 +183,7 @@ impl Engine {
         let armed_plan_entries = 0..config.first_branch_entry;
         let planned = config.fault_plan.len();
         Engine {
-            shared,
+            run_handle,
             config,
             phase: RunPhase::Boot,
             phase_name: "boot",
@@ -200,17 +200,17 @@ impl Engine {
     }
 
     fn handle_event(&mut self, at: Time, due: ScheduledEvent) {
-        let Some(event) = self.shared.world().dispatch(due) else { return };
+        let Some(event) = self.run_handle.world().dispatch(due) else { return };
         match event {
             EngineEvent::Boot { host } => self.boot_node(host),
             EngineEvent::Panicked { host, message: text, .. }
                 if unsupported::is_unsupported_api_panic(&text) =>
             {
-                let name = self.shared.world().env.hosts[host].name().to_string();
+                let name = self.run_handle.world().env.hosts[host].name().to_string();
                 self.abort_with_scenario_error(format!("{name}: {text}"));
             }
             EngineEvent::Panicked { host, boot, message: text } => {
-                self.shared.world().on_panic(host, boot, text)
+                self.run_handle.world().on_panic(host, boot, text)
             }
             EngineEvent::FaultBegin { plan_entry, trigger_host: event_host } => {
                 self.fire_fault(at, plan_entry, event_host)
@@ -221,7 +221,7 @@ impl Engine {
             EngineEvent::FaultEnd { plan_entry } => self.end_fault(plan_entry),
             EngineEvent::AdvancePhase => self.advance_phase_if_done(),
             EngineEvent::BranchRng => self.switch_to_branch(),
-            EngineEvent::Snapshot => {
+            EngineEvent::SnapshotAndFinish => {
                 self.take_snapshot();
                 self.phase = RunPhase::Finished;
             }
@@ -230,17 +230,17 @@ impl Engine {
 
     /// Takes a snapshot of the world's state for the report.
     fn take_snapshot(&mut self) {
-        let world = self.shared.world();
-        let history = self.shared.history();
-        let last_events = history.last_events.as_ref();
+        let world = self.run_handle.world();
+        let history = self.run_handle.history();
+        let last_events = history.last_events_by_host.as_ref();
         let snapshot = world.snapshot(self.phase_name, last_events.unwrap_or(&Default::default()));
         self.report.snapshot = Some(snapshot);
     }
 
     /// Emits the simulator's pending events and drops the futures of discarded tasks.
-    fn flush_events_and_discards(&mut self) {
+    fn flush_events_and_drop_tasks(&mut self) {
         let (events, discarded) = {
-            let mut world = self.shared.world();
+            let mut world = self.run_handle.world();
             let env = &mut world.env;
             if env.scheduler.has_discarded_futures() {
                 env.hosts.request_madsim_sync();
@@ -250,7 +250,7 @@ impl Engine {
             (env.event_outbox.take_all(), env.scheduler.take_discarded_futures())
         };
         for (host, event) in events {
-            self.shared.emit_event(&mut self.shared.world(), host, &event);
+            self.run_handle.emit_event(&mut self.run_handle.world(), host, &event);
         }
         for future in discarded {
             // A node's `Drop` may panic. Its boot has ended anyway.
@@ -260,7 +260,7 @@ impl Engine {
 
     fn boot_node(&mut self, host: usize) {
         let (boot, name, members, changes) = {
-            let mut world = self.shared.world();
+            let mut world = self.run_handle.world();
             let Some(boot) = world.start_process(host) else { return };
             let hosts = &world.env.hosts;
             let changes = hosts[host].setting_overrides().clone();
@@ -273,9 +273,13 @@ impl Engine {
                 Err(why) => return self.abort_with_scenario_error(format!("{name}: {why}")),
             },
         };
-        self.shared.emit_event(&mut self.shared.world(), host, &KernelEvent::Booted { boot });
-        let backend = SimBackend::new(self.shared, host, boot, name);
-        let shared = self.shared;
+        self.run_handle.emit_event(
+            &mut self.run_handle.world(),
+            host,
+            &KernelEvent::Booted { boot },
+        );
+        let backend = SimBackend::new(self.run_handle, host, boot, name);
+        let shared = self.run_handle;
         let root = async move {
             // Called inside the task, so that what it spawns on madsim belongs to this host.
             let node = start(Host::new(Arc::new(backend)), members);
@@ -296,8 +300,9 @@ impl Engine {
 
     /// Fires the planned faults whose metric condition holds, and sets the time of the next
     /// evaluation.
-    fn check_metric_conditions(&mut self, now: Time) {
-        let any_waiting = self.shared.history().fire_conditional_faults(&mut self.shared.world());
+    fn poll_conditional_faults(&mut self, now: Time) {
+        let any_waiting =
+            self.run_handle.history().fire_conditional_faults(&mut self.run_handle.world());
         let interval = CONDITION_POLL_NS.max((now - self.load_started_at) / 100);
         self.next_condition_check =
             if any_waiting == Ok(true) { now + interval } else { Time::MAX };
@@ -307,23 +312,23 @@ impl Engine {
     }
 
     fn spawn_root_task(&mut self, host: usize, root: host::arm::BoxFuture) -> u64 {
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         let thread = world.cpus.get_or_create_thread(host, "main");
-        spawn_task(self.shared, &mut world, host, thread, "main", root)
+        spawn_task(self.run_handle, &mut world, host, thread, "main", root)
     }
 
     /// Detects livelocks, stray panics, exceeded limits and stalls, none of which would end the run
     /// by themselves.
     fn run_watchdog(&mut self) {
-        let shared = self.shared;
+        let shared = self.run_handle;
         let mut world = shared.world();
         let now = world.now();
         let polls = world.env.stats.totals().polls;
         let EngineConfig { polls_max, memory_bytes_max: bytes_max, .. } = self.config;
         let mut failure = None;
-        if let Some(text) = world.env.status.take_livelock() {
+        if let Some(text) = world.env.termination.take_livelock() {
             failure = Some((FailureClass::Livelock, text));
-        } else if let Some(text) = world.env.status.take_panic() {
+        } else if let Some(text) = world.env.termination.take_panic() {
             failure = Some((FailureClass::Panic, text));
         } else if polls > polls_max {
             failure = Some((
@@ -370,7 +375,7 @@ impl Engine {
             self.report.failure_class.get_or_insert(class);
             let violation =
                 Violation { check: "kernel".into(), at_ns: now, hosts: Vec::new(), text };
-            self.shared.history().violations.push(violation);
+            self.run_handle.history().violations.push(violation);
             self.phase = RunPhase::Finished;
         }
     }
@@ -378,7 +383,7 @@ impl Engine {
     /// Handles all due events. Returns the report if the run has ended.
     pub fn poll(&mut self) -> Option<Box<EngineReport>> {
         loop {
-            let due = self.shared.world().env.scheduler.pop_due_event();
+            let due = self.run_handle.world().env.scheduler.pop_due_event();
             let idle = due.is_none();
             if let Some((at, due)) = due {
                 self.events_handled += 1;
@@ -387,10 +392,10 @@ impl Engine {
                 }
                 self.handle_event(at, due);
                 if at >= self.next_condition_check {
-                    self.check_metric_conditions(at);
+                    self.poll_conditional_faults(at);
                 }
             }
-            self.flush_events_and_discards();
+            self.flush_events_and_drop_tasks();
             self.run_watchdog();
             if self.phase == RunPhase::Finished {
                 if self.config.snapshot_at == Some(Time::MAX) {
@@ -398,7 +403,7 @@ impl Engine {
                 }
                 return Some(Box::new(std::mem::take(&mut self.report)));
             }
-            if idle && self.shared.world().env.event_outbox.is_empty() {
+            if idle && self.run_handle.world().env.event_outbox.is_empty() {
                 return None;
             }
         }

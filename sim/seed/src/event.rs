@@ -210,8 +210,8 @@ impl Event for KernelEvent {
             KernelEvent::DiskHarmed { ranges, damaged } => {
                 facts.num(*ranges).num(u64::from(*damaged))
             }
-            KernelEvent::Fault { kind, text } => facts.word(kind).word(text),
-            KernelEvent::FaultOver { kind } => facts.word(kind),
+            KernelEvent::Fault { kind, text } => facts.text(kind).text(text),
+            KernelEvent::FaultOver { kind } => facts.text(kind),
             _ => facts,
         };
     }
@@ -324,7 +324,7 @@ impl Event for ClientEvent {
     fn facts(&self, facts: &mut DigestWriter<'_>) {
         match self {
             ClientEvent::Invoked { client, op, kind, key, value } => {
-                facts.num(*client).num(*op).word(kind).word(key).num(*value)
+                facts.num(*client).num(*op).text(kind).text(key).num(*value)
             }
             ClientEvent::Expects { client, op, version } => {
                 facts.num(*client).num(*op).num(*version)
@@ -334,13 +334,13 @@ impl Event for ClientEvent {
             }
             ClientEvent::Read { client, op, key, found } => {
                 let (version, value) = found.unwrap_or((0, 0));
-                facts.num(*client).num(*op).word(key).num(version).num(value)
+                facts.num(*client).num(*op).text(key).num(version).num(value)
             }
             ClientEvent::ReadBack { client, key, found } => {
                 let (version, value) = found.unwrap_or((0, 0));
-                facts.num(*client).word(key).num(version).num(value)
+                facts.num(*client).text(key).num(version).num(value)
             }
-            ClientEvent::ReadBackFailed { client, key } => facts.num(*client).word(key),
+            ClientEvent::ReadBackFailed { client, key } => facts.num(*client).text(key),
         };
     }
 

@@ -155,7 +155,7 @@ pub struct History {
     /// The index in `violations` of the first unexpected violation.
     pub(crate) first_unexpected_index: Option<usize>,
     /// The operations that clients invoked. Recorded only with `Trace::Ops`.
-    pub(crate) invoked_ops: Vec<Op>,
+    pub(crate) invoked_op_ids: Vec<Op>,
     pub(crate) trace: Vec<RunTraceLine>,
     trace_level: Trace,
     /// Whether the plan's triggers are active, which they are during the load phase.
@@ -167,12 +167,12 @@ pub struct History {
     pub(crate) in_prepare_phase: bool,
     pub(crate) acked_op_count: u64,
     pub(crate) metrics: Vec<Measure>,
-    stalled_hosts: BTreeSet<usize>,
+    paused_or_disk_stalled_hosts: BTreeSet<usize>,
     /// The name of the `sometimes` check whose first occurrence is recorded in `target_reached_at`.
-    pub(crate) target_check: Option<String>,
+    pub(crate) target_sometimes_check: Option<String>,
     pub(crate) target_reached_at: Option<Time>,
     /// Each host's last event of each name. Recorded only if a snapshot was requested.
-    pub(crate) last_events: Option<LastEvents>,
+    pub(crate) last_events_by_host: Option<LastEvents>,
 }
 
 impl History {
@@ -195,14 +195,14 @@ impl History {
         let event_name = event.word();
         let keep_text = world.env.digest.add(|buffer| {
             let mut fields = DigestWriter::new(buffer);
-            fields.num(now).num(host as u64).num(u64::from(boot)).word(event_name);
+            fields.num(now).num(host as u64).num(u64::from(boot)).text(event_name);
             event.facts(&mut fields);
         });
         if keep_text {
             let text = format!("{}  {}", event.source(), event.text());
             world.env.digest.record_text(now, world.env.hosts[host].name(), text);
         }
-        if let Some(last_events) = &mut self.last_events {
+        if let Some(last_events) = &mut self.last_events_by_host {
             let key = (host, event.source(), event_name);
             last_events.insert(key, (now, format!("{event:?}")));
         }
@@ -221,7 +221,8 @@ impl History {
         let fact = ObservedEvent { at: now, host, boot, event };
         let view = CheckView { world, host_roles: &self.host_roles };
         let mut findings: Vec<(String, Finding, bool)> = Vec::new();
-        let seeks_target = self.target_check.is_some() && self.target_reached_at.is_none();
+        let seeks_target =
+            self.target_sometimes_check.is_some() && self.target_reached_at.is_none();
         let subscribed =
             subscribers_of(&mut self.subscribers, &self.active_checks, (event, event_name));
         let is_measured =
@@ -234,7 +235,10 @@ impl History {
             let observed = watch.check.observe(&fact, &view);
             if seeks_target
                 && self.target_reached_at.is_none()
-                && self.target_check.as_ref().is_some_and(|event_name| *event_name == watch.word)
+                && self
+                    .target_sometimes_check
+                    .as_ref()
+                    .is_some_and(|event_name| *event_name == watch.word)
                 && watch.check.count() > 0
             {
                 self.target_reached_at = Some(now);
@@ -250,7 +254,7 @@ impl History {
         for (check, finding, expected) in findings {
             world.env.notify_observer(|| RunActivity::Violated);
             if !expected {
-                world.env.status.stop();
+                world.env.termination.request_stop();
             }
             self.add_violation(violation_from_finding(world, check, now, finding), expected);
         }
@@ -263,23 +267,23 @@ impl History {
                 self.acked_op_count += 1
             }
             Some(ClientEvent::Invoked { client, op, .. }) if self.trace_level == Trace::Ops => {
-                self.invoked_ops.push((*client, *op));
+                self.invoked_op_ids.push((*client, *op));
             }
             _ => {}
         }
         match any.downcast_ref() {
             Some(KernelEvent::Paused | KernelEvent::DiskStalled) => {
-                self.stalled_hosts.insert(host);
+                self.paused_or_disk_stalled_hosts.insert(host);
             }
             Some(KernelEvent::Resumed { .. } | KernelEvent::DiskGoesOn { .. }) => {
-                self.stalled_hosts.remove(&host);
+                self.paused_or_disk_stalled_hosts.remove(&host);
             }
             Some(
                 KernelEvent::Crashed { .. }
                 | KernelEvent::OutOfMemory { .. }
                 | KernelEvent::PowerLost { .. },
             ) => {
-                self.stalled_hosts.remove(&host);
+                self.paused_or_disk_stalled_hosts.remove(&host);
             }
             _ => {}
         }
@@ -319,8 +323,9 @@ impl History {
         if self.trace.len() >= TRACE_LINES_MAX {
             compact_trace(&mut self.trace);
         }
-        let is_stalled =
-            |h: usize| self.stalled_hosts.contains(&h) || world.env.hosts[h].is_in_gc_pause();
+        let is_stalled = |h: usize| {
+            self.paused_or_disk_stalled_hosts.contains(&h) || world.env.hosts[h].is_in_gc_pause()
+        };
         let mark = |h: usize| match self.host_roles[h] {
             Some(role) if role.mark != '#' && is_stalled(h) => '~',
             Some(role) => role.mark,
@@ -433,13 +438,19 @@ impl History {
     }
 
     /// Returns the cases that checks tolerated because of faults.
-    pub fn excused(&self) -> Vec<Excuse> {
+    pub fn excused_cases(&self) -> Vec<Excuse> {
         let excuse_of = |watch: &ActiveCheck| {
             let ExcusedViolations { count, text, .. } =
                 watch.check.excused().filter(|e| e.count > 0)?;
             Some(Excuse { check: watch.word.clone(), count, text })
         };
         self.active_checks.iter().filter_map(excuse_of).collect()
+    }
+
+    /// The released name of [`Self::excused_cases`].
+    #[doc(hidden)]
+    pub fn excused(&self) -> Vec<Excuse> {
+        self.excused_cases()
     }
 
     /// The number of checks that could have failed the run: the `always` and `eventually` ones.

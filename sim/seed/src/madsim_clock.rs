@@ -17,7 +17,7 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(1 << 60);
 /// A handle to madsim's clock and timers.
 #[derive(Clone)]
 pub(crate) struct MadsimClock {
-    time: TimeHandle,
+    time_handle: TimeHandle,
     /// The reading of madsim's clock at the world's time 0.
     start_instant: Instant,
 }
@@ -25,25 +25,25 @@ pub(crate) struct MadsimClock {
 impl MadsimClock {
     /// Makes the present instant the world's time 0.
     pub(crate) fn start() -> MadsimClock {
-        let time = TimeHandle::current();
-        let start_instant = time.now_instant();
-        MadsimClock { time, start_instant }
+        let time_handle = TimeHandle::current();
+        let start_instant = time_handle.now_instant();
+        MadsimClock { time_handle, start_instant }
     }
 
     pub(crate) fn now(&self) -> Time {
-        nanos(self.time.now_instant() - self.start_instant)
+        nanos(self.time_handle.now_instant() - self.start_instant)
     }
 
     /// Moves the clock forward and fires the timers that expire.
     #[inline]
     pub(crate) fn advance(&self, ns: Time) {
-        self.time.advance(Duration::from_nanos(ns));
+        self.time_handle.advance(Duration::from_nanos(ns));
     }
 
     /// Wakes `waker` at `deadline`, or immediately if that has passed.
     pub(crate) fn wake_at(&self, deadline: Time, waker: &Waker) {
         let deadline = self.start_instant + Duration::from_nanos(deadline);
-        let mut sleep = pin!(self.time.sleep_until(deadline));
+        let mut sleep = pin!(self.time_handle.sleep_until(deadline));
         // Unlike `sleep_until`, `reset` has no minimum of 1 ms.
         sleep.as_mut().reset(deadline);
         // The poll registers the timer, and madsim never cancels one.

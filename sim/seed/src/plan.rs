@@ -189,7 +189,7 @@ impl FaultSpec {
     ) -> Option<Self> {
         let section = format!("fault.{i}");
         let problems_before = reader.problems.len();
-        let mut head: FaultHead = reader.settings(&section, "");
+        let mut head: FaultHead = reader.read_settings(&section, "");
         let Some(definition) = registry.fault(&head.kind.0) else {
             let hint =
                 params::unknown_name_hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
@@ -218,7 +218,7 @@ impl FaultSpec {
         let mut given = Params::new();
         let (group_fields, plain_fields): (Vec<SettingField>, Vec<SettingField>) =
             definition.fields.iter().cloned().partition(|field| field.kind == HostGroups::KIND);
-        reader.fields(&section, "", &plain_fields, &mut |name, text| {
+        reader.read_fields(&section, "", &plain_fields, &mut |name, text| {
             given.insert(name.to_string(), text.to_string());
             params::validate_param_spec(definition, name, text)
         });
@@ -260,7 +260,7 @@ impl FaultSpec {
         out: &mut Vec<PlannedFault>,
     ) {
         let mut rng = draws.stream("plan", index, 0);
-        if swarm.is_off(draws, &self.kind) || !rng.chance(self.chance.0) {
+        if swarm.disables_fault(draws, &self.kind) || !rng.chance(self.chance.0) {
             return;
         }
         let times = rng.between(self.times.0, self.times.1);
@@ -273,12 +273,12 @@ impl FaultSpec {
                 .map(|(k, v)| (k.clone(), params::sample_param_value(&mut rng, v)))
                 .collect();
             let when = match &self.when {
-                WhenSpec::At(span) => When::At(sample_span(&mut rng, *span)),
+                WhenSpec::At(span) => When::At(sample_duration_ns(&mut rng, *span)),
                 WhenSpec::Event { word, on, nth, after } => When::Event {
                     word: word.clone(),
                     on: on.clone(),
                     nth: rng.between(nth.0, nth.1),
-                    after: sample_span(&mut rng, *after),
+                    after: sample_duration_ns(&mut rng, *after),
                 },
             };
             let kind = self.kind.clone();
@@ -295,7 +295,7 @@ impl FaultSpec {
     }
 }
 
-fn sample_span(rng: &mut Rng, span: DurationRange) -> Time {
+fn sample_duration_ns(rng: &mut Rng, span: DurationRange) -> Time {
     rng.between(nanos(span.min), nanos(span.max))
 }
 
@@ -392,7 +392,7 @@ pub struct FiredFault {
 
 /// Whether link and disk latencies are random or constant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LatencyMode {
+pub enum JitterMode {
     /// Each latency is sampled from the profile's distribution.
     #[default]
     Drawn,
@@ -410,7 +410,7 @@ pub struct Plan {
     /// The client operations to skip.
     pub mask: Mask,
     /// Whether link and disk latencies are random or constant.
-    pub sky: LatencyMode,
+    pub sky: JitterMode,
     /// The maximum duration of the load phase, in nanoseconds. The scenario may end it sooner.
     pub load: Option<Time>,
     /// The scenario that a plan file belongs to.
@@ -466,7 +466,7 @@ pub use self::FiredFault as Fired;
 #[doc(hidden)]
 pub use self::HostGroups as Between;
 #[doc(hidden)]
-pub use self::LatencyMode as Sky;
+pub use self::JitterMode as Sky;
 #[doc(hidden)]
 pub use self::PlannedFault as Drawn;
 #[doc(hidden)]

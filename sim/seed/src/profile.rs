@@ -25,7 +25,7 @@ const OPTIONAL_CONSTANTS: &[&str] =
 // omits one of those constants is rejected.
 host::settings! {
     /// Whether each host has dedicated devices or all hosts share them.
-    pub enum Devices { Own = "own", Shared = "shared" }
+    pub enum DeviceSharing { Own = "own", Shared = "shared" }
 
     /// The hardware constants of a profile.
     pub struct Hardware {
@@ -49,7 +49,7 @@ host::settings! {
         cores: u64 = "1", "1..256";
         /// Whether each host has dedicated cores (`own`) or all hosts, including clients, share one
         /// set (`shared`).
-        processors: Devices = "own";
+        processors: DeviceSharing = "own";
         /// The scheduler's time slice: how long a thread keeps a core while others wait.
         quantum: Duration = "10us", "10us..1s";
         /// The latency for an idle thread to wake up when another thread hands it work.
@@ -73,7 +73,7 @@ host::settings! {
         /// The capacity of each host's disk.
         disk_capacity: Size = "1MiB", "1MiB..1024GiB";
         /// Whether each host has a dedicated disk (`own`) or all hosts share one (`shared`).
-        disk_devices: Devices = "own";
+        disk_devices: DeviceSharing = "own";
         /// The number of files that a disk serves in parallel, each at the full bandwidth.
         disk_lanes: u64 = "1", "1..64";
         /// The time from power-on until the node's process starts.
@@ -176,8 +176,14 @@ pub struct Constant {
 
 impl Constant {
     /// The kind of work that this constant is a cost of, if it is under `cost`.
-    pub fn price_of(&self) -> Option<&str> {
+    pub fn work_kind(&self) -> Option<&str> {
         self.name.strip_prefix("cost.")?.rsplit_once('.').map(|(kind, _)| kind)
+    }
+
+    /// The released name of [`Self::work_kind`].
+    #[doc(hidden)]
+    pub fn price_of(&self) -> Option<&str> {
+        self.work_kind()
     }
 }
 
@@ -222,7 +228,7 @@ impl Profile {
 
     /// Reads the `profile` section of a scenario's document.
     pub fn read(reader: &mut SettingsReader<'_>) -> Profile {
-        let hardware = reader.settings("profile", ".value");
+        let hardware = reader.read_settings("profile", ".value");
         let has_profile = reader.doc.has_table("profile");
         reader.read_scalar("profile", "measured");
         reader.record_effective("profile.measured");
@@ -293,6 +299,8 @@ fn read_profile_constant(reader: &mut SettingsReader<'_>, path: &str) -> Constan
 // Released names.
 #[doc(hidden)]
 pub use self::CpuCost as Price;
+#[doc(hidden)]
+pub use self::DeviceSharing as Devices;
 
 #[cfg(test)]
 mod tests {

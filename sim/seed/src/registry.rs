@@ -50,8 +50,8 @@ pub struct Definition<T> {
     /// The default checks, which must hold under any fault, as written in a scenario. Only for
     /// nodes.
     pub promises: &'static [&'static str],
-    /// The default of `duration_jitter`. Only for nodes.
-    pub(crate) duration_jitter: Option<&'static str>,
+    /// The default of `default_duration_jitter`. Only for nodes.
+    pub(crate) default_duration_jitter: Option<&'static str>,
     factory: Factory<T>,
     host_count_validator: Option<HostCountValidator>,
 }
@@ -69,7 +69,7 @@ impl<T> Definition<T> {
         let dated = false;
         let promises = &[];
         let fits = None;
-        let duration_jitter = None;
+        let default_duration_jitter = None;
         Definition {
             word,
             about,
@@ -78,7 +78,7 @@ impl<T> Definition<T> {
             plants,
             dated,
             promises,
-            duration_jitter,
+            default_duration_jitter,
             factory,
             host_count_validator: fits,
         }
@@ -177,8 +177,8 @@ impl<T> Definition<T> {
     }
 
     /// Sets the default `duration_jitter` for scenarios that use this node.
-    pub fn with_duration_jitter(self, jitter: &'static str) -> Definition<T> {
-        Definition { duration_jitter: Some(jitter), ..self }
+    pub fn with_default_duration_jitter(self, jitter: &'static str) -> Definition<T> {
+        Definition { default_duration_jitter: Some(jitter), ..self }
     }
 }
 
@@ -327,13 +327,19 @@ impl Registry {
     }
 
     /// The command that starts the program from the project root. Printed commands begin with it.
-    pub fn program(&self) -> &'static str {
+    pub fn launch_command(&self) -> &'static str {
         if self.program.is_empty() { "cargo wavetank" } else { self.program }
+    }
+
+    /// The released name of [`Self::launch_command`].
+    #[doc(hidden)]
+    pub fn program(&self) -> &'static str {
+        self.launch_command()
     }
 
     /// Looks up a published report by name or number and returns (name, number). The name stands in
     /// for a missing number, and an unknown `id` is returned as both.
-    pub fn report<'a>(&'a self, id: &'a str) -> (&'a str, &'a str) {
+    pub fn lookup_published_report<'a>(&'a self, id: &'a str) -> (&'a str, &'a str) {
         let number = |text: &'static str| {
             let mut lines = text.lines();
             lines.find_map(|line| line.strip_prefix("number = \"")?.strip_suffix('"'))
@@ -341,6 +347,12 @@ impl Registry {
         let mut numbered = self.documents.iter().map(|(name, text)| (*name, number(text)));
         let found = numbered.find(|(name, number)| *name == id || *number == Some(id));
         found.map_or((id, id), |(name, number)| (name, number.unwrap_or(name)))
+    }
+
+    /// The released name of [`Self::lookup_published_report`].
+    #[doc(hidden)]
+    pub fn report<'a>(&'a self, id: &'a str) -> (&'a str, &'a str) {
+        self.lookup_published_report(id)
     }
 
     /// Looks up a node by name.

@@ -42,7 +42,7 @@ pub use metrics::{
 pub use options::Options;
 
 /// The prefix of the error for a bug in the simulator itself.
-pub const PANIC_ERROR_PREFIX: &str = "the simulator itself panicked";
+pub const SIMULATOR_PANIC_PREFIX: &str = "the simulator itself panicked";
 /// The prefix of the error when the OS cannot create the run's thread.
 pub const THREAD_SPAWN_ERROR_PREFIX: &str = "cannot start a thread for the run";
 
@@ -139,7 +139,9 @@ fn run_once(
     thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        text.map_or(PANIC_ERROR_PREFIX.to_string(), |text| format!("{PANIC_ERROR_PREFIX}: {text}"))
+        text.map_or(SIMULATOR_PANIC_PREFIX.to_string(), |text| {
+            format!("{SIMULATOR_PANIC_PREFIX}: {text}")
+        })
     })?
 }
 
@@ -217,7 +219,7 @@ fn build_run_setup(
         load_phase_ns: load_phase_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
         recovery_phase_ns: nanos(scenario.head.recovery),
         settle_phase_ns: nanos(scenario.head.settle),
-        read_back_check: check_needing_read_back(scenario, registry)?,
+        read_back_check_name: check_needing_read_back(scenario, registry)?,
         final_fault: scenario.check_settings().final_fault,
         operation_mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
@@ -286,8 +288,8 @@ fn run_on_this_thread(
             runtime.block_on(async { *madsim::plugin::simulator::<MadsimPlugin>().shared });
         let world = build::build_world(scenario, options, draws, &setup, plan.sky);
         let mut history = History::new(watches, world.env.hosts.len(), options.trace);
-        history.target_check = options.explore.as_ref().map(|(word, _)| word.clone());
-        history.last_events = options.look_at.map(|_| Default::default());
+        history.target_sometimes_check = options.explore.as_ref().map(|(word, _)| word.clone());
+        history.last_events_by_host = options.look_at.map(|_| Default::default());
         shared.install_state(world, history);
         let (world, history, report) =
             executor::run_to_completion(&runtime, shared, Engine::new(shared, setup), seed);
@@ -323,11 +325,11 @@ pub fn leak(registry: Registry) -> &'static Registry {
 
 // Released names.
 #[doc(hidden)]
-pub use self::PANIC_ERROR_PREFIX as PANICKED;
-#[doc(hidden)]
 pub use self::POLL_OVERHEAD_MAX_PPM as TAX_MAX_PPM;
 #[doc(hidden)]
 pub use self::POLL_OVERHEAD_WARN_PPM as TAX_WARN_PPM;
+#[doc(hidden)]
+pub use self::SIMULATOR_PANIC_PREFIX as PANICKED;
 #[doc(hidden)]
 pub use self::THREAD_SPAWN_ERROR_PREFIX as NO_THREAD;
 #[doc(hidden)]

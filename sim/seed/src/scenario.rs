@@ -30,7 +30,7 @@ use crate::condition::{parse_quantity, validate_quantity};
 use crate::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
 use crate::draw::RandomStreams;
 use crate::fault::NodeSettingOverrides;
-use crate::model::tolerance::Tolerance;
+use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::{FaultSpec, Swarm};
 use crate::profile::Profile;
 use crate::registry::{Boot, Params, Registry, did_you_mean, unknown_name_error};
@@ -223,7 +223,7 @@ pub struct Scenario {
     /// The metrics to print first.
     pub columns: Vec<String>,
     /// The `[tolerates]` limits on how many hosts may be corrupted permanently.
-    pub atlas: Tolerance,
+    pub atlas: CorruptionBudgets,
     /// The size of the scenario's sweep in CI.
     pub ci: CiBudget,
     /// The resource limits of a run.
@@ -251,7 +251,7 @@ impl Scenario {
         let doc = &fault_limits::with_canonical_keys(doc);
         let mut reader = SettingsReader::new(doc);
         let r = &mut reader;
-        let mut head: TopLevelKeys = r.settings("", "");
+        let mut head: TopLevelKeys = r.read_settings("", "");
         for (key, text) in [("title", &head.title), ("profile", &head.profile)] {
             if text.0.is_empty() {
                 r.add_problem(key, format!("a scenario needs `{key}`"));
@@ -260,14 +260,14 @@ impl Scenario {
         let mut profile = Profile::read(r);
         for row in profile.constants.iter_mut().flat_map(|constant| &mut constant.fitted_on) {
             if let Some((report, name)) = row.split_once(": ") {
-                *row = format!("{}: {name}", registry.report(report).0);
+                *row = format!("{}: {name}", registry.lookup_published_report(report).0);
             }
         }
         profile.shrink(head.scale);
         r.accept_below(FULL_SCALE_TABLE);
         // The `program` shorthand has already been expanded in the document.
         r.read_list("cluster", "program");
-        let cluster: Cluster = r.settings("cluster", "");
+        let cluster: Cluster = r.read_settings("cluster", "");
         let (config, choices) = read_node_config(r, registry, &cluster);
         let (workloads, has_dated_workload) = workloads::read_workloads(r, registry, cluster.hosts);
         let dated =
@@ -282,16 +282,16 @@ impl Scenario {
         let faults = read_faults(r, registry, (&cluster, &config), &swarm);
         let checks = checks::read_checks(r, registry, &cluster.node.0);
         checks::extend_default_settle(r, &checks, &mut head.settle);
-        let check: CheckTable = r.settings("check", "");
+        let check: CheckTable = r.read_settings("check", "");
         let shows = read_shows_table(r, registry, &checks);
         let columns = r.read_list("measure", "columns");
-        let tolerance: fault_limits::ToleratesTable = r.settings("tolerates", "");
-        let atlas = tolerance.to_tolerance(cluster.hosts).unwrap_or_else(|why| {
+        let tolerance: fault_limits::ToleratesTable = r.read_settings("tolerates", "");
+        let atlas = tolerance.to_budgets(cluster.hosts).unwrap_or_else(|why| {
             r.add_problem("tolerates.damages", why);
-            Tolerance::default()
+            CorruptionBudgets::default()
         });
-        let ci = r.settings("ci", "");
-        let limits = r.settings("limits", "");
+        let ci = r.read_settings("ci", "");
+        let limits = r.read_settings("limits", "");
         let claims = Claims::read(r, registry);
         Incident::read(r);
         r.finish();
@@ -354,7 +354,7 @@ fn read_node_config(
         r.accept_below("cluster.draw");
         return (config, choices);
     };
-    r.fields("cluster.config", "", &definition.fields, &mut |name, text| {
+    r.read_fields("cluster.config", "", &definition.fields, &mut |name, text| {
         config.insert(name.to_string(), text.to_string());
         definition.validate_param(name, text)
     });
@@ -436,7 +436,7 @@ fn read_shows_table(
     registry: &Registry,
     listed: &[CheckUse],
 ) -> Option<Shows> {
-    let head: ShowsTable = r.settings("shows", "");
+    let head: ShowsTable = r.read_settings("shows", "");
     let mut symptoms = Vec::new();
     let texts = r.read_list("shows", "symptoms");
     let is_empty = texts.is_empty();

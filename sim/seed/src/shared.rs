@@ -97,7 +97,7 @@ impl RunHandle {
                 world.env.trigger_fault(fault, event_host, now, after);
             }
         }
-        if world.env.status.is_stopped() {
+        if world.env.termination.is_stop_requested() {
             world.env.scheduler.wake_engine();
         }
     }

@@ -19,7 +19,7 @@ const POLLS_PER_SECOND_MAX: u64 = 1_000_000;
 
 /// Wakes a task, unless its run has ended.
 struct TaskWaker {
-    shared: RunHandle,
+    run_handle: RunHandle,
     runner: RunnerId,
 }
 
@@ -29,7 +29,7 @@ impl Wake for TaskWaker {
     }
 
     fn wake_by_ref(self: &Arc<TaskWaker>) {
-        if self.shared.is_current() {
+        if self.run_handle.is_current() {
             self.runner.wake_from_waker();
         }
     }
@@ -37,7 +37,7 @@ impl Wake for TaskWaker {
 
 /// Spawns a task on a host and returns its id.
 pub(crate) fn spawn_task(
-    shared: RunHandle,
+    run_handle: RunHandle,
     world: &mut World,
     host: usize,
     thread: u32,
@@ -48,7 +48,7 @@ pub(crate) fn spawn_task(
     let thread = (thread, world.cpus.thread_name(host, thread));
     world.env.scheduler.spawn(host, thread, name, |runner| TaskFuture {
         future,
-        waker: Waker::from(Arc::new(TaskWaker { shared, runner })),
+        waker: Waker::from(Arc::new(TaskWaker { run_handle, runner })),
         tracing_waker: tap,
     })
 }
@@ -60,15 +60,15 @@ fn count_poll(env: &mut Env, id: u64) -> bool {
     env.stats.count_poll();
     let task = env.scheduler.task_mut(id);
     let polls = task.count_poll(now);
-    if polls <= POLLS_PER_SECOND_MAX || env.status.has_livelock() {
+    if polls <= POLLS_PER_SECOND_MAX || env.termination.has_livelock() {
         return true;
     }
-    env.status.set_livelock(format!(
+    env.termination.set_livelock(format!(
         "task `{}` of {} wakes itself: {polls} polls within one virtual second",
         task.name(),
         env.hosts[task.host()].name()
     ));
-    env.status.stop();
+    env.termination.request_stop();
     env.scheduler.wake_engine();
     false
 }

@@ -23,10 +23,10 @@ const THREAD_UNSUPPORTED: &str = "\
 const RUNTIME_UNSUPPORTED: &str = "\
     this part of `tokio::runtime` is not supported in Wavetank, because a node already runs inside \
     a runtime; use `tokio::spawn`";
-/// The message for a call to `Thread::run` or `Thread::block` from a madsim task.
+/// The message for a call to `Thread::run_job` or `Thread::block_on` from a madsim task.
 pub(crate) const THREAD_RUN_UNSUPPORTED: &str = "\
-    calling `Thread::run` or `Thread::block` from a madsim task is not supported in Wavetank; call \
-    it from a task started with `Thread::spawn`";
+    calling `Thread::run_job` or `Thread::block_on` from a madsim task is not supported in \
+    Wavetank; call it from a task started with `Thread::spawn`";
 /// The message for a task spawned on the runtime that exists only to seed tokio's random number
 /// generator.
 pub(crate) const TOKIO_SPAWN_UNSUPPORTED: &str = "\

@@ -35,9 +35,9 @@ pub trait Workload: Send + Sync {
 }
 
 /// Wraps a workload that the scenario marks with `before`.
-pub(crate) struct SetupWorkload(pub Arc<dyn Workload>);
+pub(crate) struct SetupPhaseWorkload(pub Arc<dyn Workload>);
 
-impl Workload for SetupWorkload {
+impl Workload for SetupPhaseWorkload {
     fn clients(&self) -> u64 {
         self.0.clients()
     }
@@ -102,7 +102,7 @@ pub struct Client {
     pub members: Members,
     /// The operations that the plan skips.
     pub(crate) skipped_ops: Arc<Mask>,
-    pub(crate) shared: RunHandle,
+    pub(crate) run_handle: RunHandle,
     /// The index of the client's host among all hosts of the run.
     pub(crate) host_index: usize,
 }
@@ -130,8 +130,8 @@ impl Client {
     /// ([`Client::wait_for_event`]) cannot run on a real host.
     pub fn real(host: Host, members: Members, number: u64) -> Client {
         let skipped_ops = Arc::default();
-        let shared = RunHandle::unstarted();
-        Client { host, number, index: number, members, skipped_ops, shared, host_index: 0 }
+        let run_handle = RunHandle::unstarted();
+        Client { host, number, index: number, members, skipped_ops, run_handle, host_index: 0 }
     }
 
     /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.
@@ -142,26 +142,26 @@ impl Client {
     /// Returns the retry behaviour that active faults currently request from this client. The
     /// caller is expected to apply it, so the call counts as an effect of the most recent of these
     /// faults.
-    pub fn use_retry_hints(&self) -> RetryHints {
-        let Some(mut world) = self.shared.try_world() else { return RetryHints::default() };
-        world.env.faults.use_retry_hints(self.host_index)
+    pub fn read_retry_hints(&self) -> RetryHints {
+        let Some(mut world) = self.run_handle.try_world() else { return RetryHints::default() };
+        world.env.faults.read_retry_hints(self.host_index)
     }
 
-    /// The released name of [`Self::use_retry_hints`].
+    /// The released name of [`Self::read_retry_hints`].
     #[doc(hidden)]
     pub fn urges(&self) -> RetryHints {
-        self.use_retry_hints()
+        self.read_retry_hints()
     }
 
     /// Returns a handle for use in [`WorkloadRun::untested`]. A client's behaviour must not depend
     /// on it.
-    pub fn run_inspector(&self) -> RunInspector {
-        RunInspector(self.shared)
+    pub fn inspector(&self) -> RunInspector {
+        RunInspector(self.run_handle)
     }
 
     /// Declares that this client is going to write to `topic`, whether or not it will succeed.
     pub fn declare_topic(&self, topic: &str) {
-        if let Some(mut world) = self.shared.try_world() {
+        if let Some(mut world) = self.run_handle.try_world() {
             world.progress.declare_topic(topic);
         }
     }
@@ -172,7 +172,7 @@ impl Client {
         &self,
         names: &'static [&'static str],
     ) -> impl Future<Output = ()> + Send + use<> {
-        let shared = self.shared;
+        let shared = self.run_handle;
         let slot = shared.history().event_waiters.register(names);
         std::future::poll_fn(move |cx| shared.history().event_waiters.poll(slot, cx))
     }

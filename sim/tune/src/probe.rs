@@ -18,4 +18,4 @@ pub(crate) mod survey;
 
 pub use disk::remove_scratch_on_signal;
 pub use link::EchoServer;
-pub use run::{HardwareProbe, ProbeConfig};
+pub use run::{ProbeConfig, ProbeResult};

@@ -118,8 +118,8 @@ fn parse_json_operation(
 
 fn parse_event_line(line: &str) -> Result<Option<PrintedOperation>, String> {
     let Some(mut entry) = JepsenEvent::parse(line)? else { return Ok(None) };
-    entry.key = entry.key.map(normalise_numbers);
-    entry.value = normalise_numbers(entry.value);
+    entry.key = entry.key.map(coerce_integer_strings);
+    entry.value = coerce_integer_strings(entry.value);
     Ok(Some(PrintedOperation::Event(entry)))
 }
 
@@ -197,17 +197,17 @@ fn short_form_datum(value: &Value) -> Datum {
         let canonical = parsed.to_string();
         (canonical == text && !parsed.is_string() && !parsed.is_null()).then_some(parsed)
     });
-    normalise_numbers(Datum::of(spelled.as_ref().unwrap_or(value)))
+    coerce_integer_strings(Datum::of(spelled.as_ref().unwrap_or(value)))
 }
 
 /// Converts strings that spell an integer to integers, at any depth, so that `"7"` equals `7`.
-fn normalise_numbers(value: Datum) -> Datum {
+fn coerce_integer_strings(value: Datum) -> Datum {
     match value {
         Datum::Text(text) => match text.parse::<i64>() {
             Ok(number) if number.to_string() == text => Datum::Int(number),
             _ => Datum::Text(text),
         },
-        Datum::List(items) => Datum::List(items.into_iter().map(normalise_numbers).collect()),
+        Datum::List(items) => Datum::List(items.into_iter().map(coerce_integer_strings).collect()),
         other => other,
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct MessageSchema {
 }
 
 const FIRST_VERSION: i16 = 0;
-const LAST_VERSION: i16 = i16::MAX;
+const UNBOUNDED_VERSION: i16 = i16::MAX;
 const I8: WireType = WireType::Fixed(1);
 const I16: WireType = WireType::Fixed(2);
 const I32: WireType = WireType::Fixed(4);
@@ -84,7 +84,7 @@ macro_rules! group {
         $(; $($tag:literal $tagged:tt since $version:literal),+)?
     ) => {
         StructSchema {
-            fields: &[$(VersionedField(kind!($kind), or!(FIRST_VERSION $($first)?), or!(LAST_VERSION $($last)?))),*],
+            fields: &[$(VersionedField(kind!($kind), or!(FIRST_VERSION $($first)?), or!(UNBOUNDED_VERSION $($last)?))),*],
             tagged_fields: &[$($(TaggedField($tag, kind!($tagged), $version)),+)?],
         }
     };

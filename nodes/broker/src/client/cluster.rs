@@ -49,7 +49,7 @@ struct ClusterShared {
     thread: Thread,
     /// The bootstrap brokers.
     bootstrap_addrs: Vec<Addr>,
-    state: Mutex<MetadataCache>,
+    cache: Mutex<MetadataCache>,
     /// Wakes the refresh task.
     refresh_wakeup: Notify,
 }
@@ -67,7 +67,7 @@ struct MetadataCache {
     needs_refresh: bool,
     channels: BTreeMap<Addr, BrokerChannel>,
     /// A request counter, used to pick brokers round-robin.
-    request_count: usize,
+    round_robin_counter: usize,
 }
 
 impl Cluster {
@@ -81,15 +81,15 @@ impl Cluster {
         let bootstrap_addrs: Vec<Addr> =
             members.all.iter().map(|m| m.client_addr.clone()).collect();
         assert!(!bootstrap_addrs.is_empty(), "a client needs at least one bootstrap broker");
-        let request_count = (turn % bootstrap_addrs.len() as u64) as usize;
-        let state = Mutex::new(MetadataCache { request_count, ..MetadataCache::default() });
+        let round_robin_counter = (turn % bootstrap_addrs.len() as u64) as usize;
+        let cache = Mutex::new(MetadataCache { round_robin_counter, ..MetadataCache::default() });
         let host = host.clone();
         let thread = thread.clone();
         let shared = Arc::new(ClusterShared {
             host,
             thread,
             bootstrap_addrs,
-            state,
+            cache,
             refresh_wakeup: Notify::new(),
         });
         let task = shared.thread.spawn("cluster", shared.clone().refresh_loop());
@@ -98,14 +98,14 @@ impl Cluster {
 
     /// Returns the cached leader of a partition.
     pub fn leader(&self, place: &PartitionId) -> Option<i32> {
-        let state = self.0.state.lock();
+        let state = self.0.cache.lock();
         let leader = *state.leaders.get(&place.topic)?.get(place.partition as usize)?;
         leader.filter(|node| state.brokers.contains_key(node))
     }
 
     /// Returns a topic's partition count, or `None` if it is unknown.
     pub fn partitions(&self, topic: &str) -> Option<u32> {
-        self.0.state.lock().leaders.get(topic).map(|all| all.len() as u32)
+        self.0.cache.lock().leaders.get(topic).map(|all| all.len() as u32)
     }
 
     /// Starts tracking a topic, waits for its metadata and returns its partition count.
@@ -205,32 +205,32 @@ impl Cluster {
     /// Connects to a broker. Responses are read on `thread`.
     pub(crate) async fn connect(&self, thread: &Thread, node: i32) -> io::Result<BrokerChannel> {
         let addr =
-            self.0.state.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
+            self.0.cache.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
         BrokerChannel::connect(&self.0.host, thread, &addr, self.0.host.name(), CONNECT_TIMEOUT)
             .await
     }
 
     /// Adds a topic to those whose metadata is requested.
     pub(crate) fn track_topic(&self, topic: &Arc<str>) {
-        if self.0.state.lock().tracked_topics.insert(topic.clone()) {
+        if self.0.cache.lock().tracked_topics.insert(topic.clone()) {
             self.request_refresh();
         }
     }
 
     /// Marks the metadata as stale and wakes the refresh task.
     pub(crate) fn request_refresh(&self) {
-        self.0.state.lock().needs_refresh = true;
+        self.0.cache.lock().needs_refresh = true;
         self.0.refresh_wakeup.notify_one();
     }
 
     /// Registers `listener` to be notified after every refresh attempt, successful or not.
     pub(crate) fn add_listener(&self, listener: &Arc<Notify>) {
-        self.0.state.lock().refresh_listeners.push(listener.clone());
+        self.0.cache.lock().refresh_listeners.push(listener.clone());
     }
 
     /// Unregisters `listener`.
     pub(crate) fn remove_listener(&self, listener: &Arc<Notify>) {
-        self.0.state.lock().refresh_listeners.retain(|l| !Arc::ptr_eq(l, listener));
+        self.0.cache.lock().refresh_listeners.retain(|l| !Arc::ptr_eq(l, listener));
     }
 }
 
@@ -238,16 +238,16 @@ impl ClusterShared {
     /// Refreshes the metadata whenever it is marked as stale.
     async fn refresh_loop(self: Arc<Self>) {
         loop {
-            if !std::mem::take(&mut self.state.lock().needs_refresh) {
+            if !std::mem::take(&mut self.cache.lock().needs_refresh) {
                 self.refresh_wakeup.notified().await;
                 continue;
             }
-            let topics: Vec<Arc<str>> = self.state.lock().tracked_topics.iter().cloned().collect();
+            let topics: Vec<Arc<str>> = self.cache.lock().tracked_topics.iter().cloned().collect();
             let response = self
                 .call_next_broker(RESPONSE_TIMEOUT, |c| requests::request_metadata(c, topics))
                 .await;
             let listeners = {
-                let mut state = self.state.lock();
+                let mut state = self.cache.lock();
                 match response {
                     Ok(view) => {
                         state.needs_refresh |= view.is_incomplete;
@@ -264,7 +264,7 @@ impl ClusterShared {
     }
 
     async fn back_off(&self, limit: Duration) {
-        let request_count = self.state.lock().request_count as u64;
+        let request_count = self.cache.lock().round_robin_counter as u64;
         let mut rng = self.host.rng("client_pause", request_count);
         let shortest = MEAN_BACKOFF / 2;
         let longest = MEAN_BACKOFF * 3 / 2;
@@ -279,32 +279,32 @@ impl ClusterShared {
         send: impl FnOnce(BrokerChannel) -> F,
     ) -> io::Result<T> {
         let addr = {
-            let mut state = self.state.lock();
-            state.request_count += 1;
+            let mut state = self.cache.lock();
+            state.round_robin_counter += 1;
             // Bootstrap addresses are always kept, because they outlive discovered ones.
             let discovered =
                 state.brokers.values().filter(|addr| !self.bootstrap_addrs.contains(addr));
             let known: Vec<&Addr> = self.bootstrap_addrs.iter().chain(discovered).collect();
-            known[state.request_count % known.len()].clone()
+            known[state.round_robin_counter % known.len()].clone()
         };
         let request = async { send(self.get_or_connect(&addr).await?).await };
         let timed_out = || io::Error::from(io::ErrorKind::TimedOut);
         let response =
             self.host.clock().timeout(timeout, request).await.unwrap_or_else(|| Err(timed_out()));
         if response.is_err() {
-            self.state.lock().channels.remove(&addr);
+            self.cache.lock().channels.remove(&addr);
         }
         response
     }
 
     async fn get_or_connect(&self, addr: &Addr) -> io::Result<BrokerChannel> {
-        if let Some(channel) = self.state.lock().channels.get(addr).filter(|c| !c.is_closed()) {
+        if let Some(channel) = self.cache.lock().channels.get(addr).filter(|c| !c.is_closed()) {
             return Ok(channel.clone());
         }
         let name = self.host.name();
         let channel =
             BrokerChannel::connect(&self.host, &self.thread, addr, name, CONNECT_TIMEOUT).await?;
-        self.state.lock().channels.insert(addr.clone(), channel.clone());
+        self.cache.lock().channels.insert(addr.clone(), channel.clone());
         Ok(channel)
     }
 }

@@ -159,10 +159,13 @@ impl ProducerLink {
             // library's overhead.
             let codec = inner.options.codec.cpu_work_kind();
             for kind in ["record_encode"].into_iter().chain(codec) {
-                inner.thread.run(Work { kind, bytes: pending_batch.estimated_bytes }, || ()).await;
+                inner
+                    .thread
+                    .run_job(Work { kind, bytes: pending_batch.estimated_bytes }, || ())
+                    .await;
             }
             let work = Work { kind: "client_encode", bytes: pending_batch.estimated_bytes };
-            let sealed = inner.thread.run(work, || pending_batch.seal()).await;
+            let sealed = inner.thread.run_job(work, || pending_batch.seal()).await;
             inner.with_batch_info(pending_batch, |batch| inner.observer.leaves(batch));
             batches.push((
                 inner.lock_queues().partition_id(pending_batch.queue_index).clone(),

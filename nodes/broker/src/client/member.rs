@@ -54,7 +54,7 @@ pub struct Member {
     next_heartbeat: Mono,
     next_commit: Mono,
     /// A counter for fetching from the leaders round-robin.
-    fetch_count: usize,
+    round_robin_counter: usize,
 }
 
 impl Member {
@@ -82,7 +82,7 @@ impl Member {
             uncommitted_offsets: BTreeMap::new(),
             next_heartbeat: Mono(0),
             next_commit: Mono(0),
-            fetch_count: 0,
+            round_robin_counter: 0,
         }
     }
 
@@ -371,8 +371,8 @@ impl Member {
                 _ => self.cluster.request_refresh(),
             }
         }
-        self.fetch_count += 1;
-        let at = self.fetch_count % by_leader.len().max(1);
+        self.round_robin_counter += 1;
+        let at = self.round_robin_counter % by_leader.len().max(1);
         let Some((node, from)) = by_leader.into_iter().nth(at) else { return false };
         let Some(channel) = self.leader_channel(node).await else { return false };
         let options = self.config.patience;

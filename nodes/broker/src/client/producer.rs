@@ -17,7 +17,7 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use super::queue::{
     NewRecord, PendingBatch, ProducerQueues, SendAttemptResult, TaskToWake, VALUE_PREFIX_LEN,
 };
-use super::{BatchInfo, BatchObserver, BatchOutcome, Cluster, ProducerOptions, link};
+use super::{BatchInfo, BatchOutcome, Cluster, ProducerObserver, ProducerOptions, link};
 use crate::PartitionId;
 
 /// The backoff after a failed request for a producer id.
@@ -36,7 +36,7 @@ pub(crate) struct ProducerShared {
     pub(crate) thread: Thread,
     pub(crate) cluster: Cluster,
     pub(crate) options: ProducerOptions,
-    pub(crate) observer: Arc<dyn BatchObserver>,
+    pub(crate) observer: Arc<dyn ProducerObserver>,
     queues: Mutex<ProducerQueues>,
     /// The free buffer space, in bytes.
     free_buffer_bytes: Semaphore,
@@ -57,7 +57,7 @@ impl Producer {
         thread: Thread,
         cluster: &Cluster,
         options: ProducerOptions,
-        observer: Arc<dyn BatchObserver>,
+        observer: Arc<dyn ProducerObserver>,
     ) -> Producer {
         let metadata_wakeup = Arc::new(Notify::new());
         cluster.add_listener(&metadata_wakeup);
@@ -261,7 +261,7 @@ impl ProducerShared {
         self.batch_completed.notify_waiters();
     }
 
-    /// Calls `f` with the description of a batch that a `BatchObserver` receives.
+    /// Calls `f` with the description of a batch that a `ProducerObserver` receives.
     pub(crate) fn with_batch_info(
         &self,
         pending_batch: &PendingBatch,

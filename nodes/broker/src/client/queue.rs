@@ -47,7 +47,7 @@ pub(crate) struct PendingBatch {
     pub(crate) record_count: u64,
     /// `None` once the batch is sealed.
     builder: Option<BatchBuilder>,
-    sealed_bytes: Bytes,
+    encoded: Bytes,
     pub(crate) producer_sequence: Option<ProducerSequence>,
     /// An upper bound on the uncompressed wire size.
     pub(crate) estimated_bytes: u64,
@@ -83,9 +83,9 @@ impl PendingBatch {
         if let Some(builder) = self.builder.take() {
             let identity =
                 self.producer_sequence.map(|n| (n.producer_id, n.epoch, n.base_sequence));
-            self.sealed_bytes = builder.finish(identity);
+            self.encoded = builder.finish(identity);
         }
-        self.sealed_bytes.clone()
+        self.encoded.clone()
     }
 
     /// Whether the batch has already been encoded.
@@ -133,7 +133,7 @@ struct PartitionQueue {
     submitted_records: u64,
     batches: VecDeque<PendingBatch>,
     /// The numbers of the in-flight batches, in ascending order.
-    in_flight: Vec<u64>,
+    in_flight_indices: Vec<u64>,
     /// The producer id and epoch for the next batch.
     producer_id_and_epoch: Option<(i64, i16)>,
     next_sequence: i32,
@@ -180,13 +180,13 @@ impl ProducerQueues {
         let batches = VecDeque::new();
         let leader = None;
         let producer_id_and_epoch = None;
-        let in_flight = Vec::new();
+        let in_flight_indices = Vec::new();
         let lane = PartitionQueue {
             partition,
             leader,
             submitted_records: 0,
             batches,
-            in_flight,
+            in_flight_indices,
             producer_id_and_epoch,
             next_sequence: 0,
             needs_epoch_bump: false,
@@ -322,7 +322,7 @@ impl ProducerQueues {
             let fits = taken.batches.is_empty()
                 || bytes + head.estimated_bytes <= self.options.request_max;
             let due = lane.is_head_ready(now, self.flushing);
-            if !due || !fits || (self.options.idempotent && !lane.prepare_to_send()) {
+            if !due || !fits || (self.options.idempotent && !lane.try_prepare_head()) {
                 continue;
             }
             let mut batch =
@@ -338,8 +338,8 @@ impl ProducerQueues {
                 lane.next_sequence = advance_sequence(lane.next_sequence, batch.record_count);
             }
             batch.attempts += 1;
-            let at = lane.in_flight.partition_point(|n| *n < batch.creation_index);
-            lane.in_flight.insert(at, batch.creation_index);
+            let at = lane.in_flight_indices.partition_point(|n| *n < batch.creation_index);
+            lane.in_flight_indices.insert(at, batch.creation_index);
             bytes += batch.estimated_bytes;
             taken.batches.push(batch);
         }
@@ -370,7 +370,7 @@ impl ProducerQueues {
         now: Mono,
     ) -> BatchCompletion {
         let lane = &mut self.partitions[batch.queue_index];
-        lane.in_flight.retain(|n| *n != batch.creation_index);
+        lane.in_flight_indices.retain(|n| *n != batch.creation_index);
         let expired = now >= batch.created_at + self.options.delivery_timeout;
         let code = match result {
             SendAttemptResult::Stored { offset } => {
@@ -452,17 +452,17 @@ impl PartitionQueue {
 
     fn has_earlier_batch(&self, number: u64) -> bool {
         let waiting = self.batches.front().is_some_and(|p| p.creation_index < number);
-        waiting || self.in_flight.first().is_some_and(|n| *n < number)
+        waiting || self.in_flight_indices.first().is_some_and(|n| *n < number)
     }
 
     /// Returns whether the head batch may be sent alongside the in-flight ones. Bumps the producer
     /// epoch if a bump is pending and nothing is in flight.
-    fn prepare_to_send(&mut self) -> bool {
+    fn try_prepare_head(&mut self) -> bool {
         let Some(head) = self.batches.front() else { return false };
         if head.producer_sequence.is_some() {
-            return self.in_flight.first().is_none_or(|n| *n > head.creation_index);
+            return self.in_flight_indices.first().is_none_or(|n| *n > head.creation_index);
         }
-        if self.needs_epoch_bump && self.in_flight.is_empty() {
+        if self.needs_epoch_bump && self.in_flight_indices.is_empty() {
             self.needs_epoch_bump = false;
             self.next_sequence = 0;
             // If the epoch overflows, a new producer id is needed.

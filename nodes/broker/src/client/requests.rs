@@ -65,7 +65,7 @@ pub(super) fn with_partition_ids<T, I: Fn(&T) -> i32>(
     all.into_iter().map(move |item| (place(&item), item))
 }
 
-fn produce_request(
+fn build_produce_request(
     acks: i16,
     timeout: Duration,
     batches: Vec<(PartitionId, Bytes)>,
@@ -84,7 +84,7 @@ pub(crate) fn produce(
     batches: Vec<(PartitionId, Bytes)>,
 ) -> impl Future<Output = io::Result<PartitionOffsetResults>> + Send + use<> {
     let channel = channel.clone();
-    let request = produce_request(acks, timeout, batches);
+    let request = build_produce_request(acks, timeout, batches);
     async move {
         let response = channel.call(9, &request).await?;
         drop(channel);
@@ -100,7 +100,7 @@ pub(crate) async fn produce_without_acks(
     channel: &BrokerChannel,
     batches: Vec<(PartitionId, Bytes)>,
 ) -> io::Result<()> {
-    channel.send_one_way(9, &produce_request(0, Duration::ZERO, batches)).await
+    channel.send_one_way(9, &build_produce_request(0, Duration::ZERO, batches)).await
 }
 
 /// The cluster metadata from one response.

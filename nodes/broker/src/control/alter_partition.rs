@@ -68,8 +68,9 @@ impl ControlPlane {
             .with_broker_epoch(self.broker_epoch());
         for (place, change) in changes {
             let unknown = AlterPartitionError(ResponseError::UnknownTopicOrPartition.code());
-            let topic =
-                self.metadata.with_image(|image| image.topics.get(&place.topic).map(|t| t.id));
+            let topic = self
+                .metadata
+                .with_applied_image(|image| image.topics.get(&place.topic).map(|t| t.id));
             let id = topic_uuid(topic.ok_or(unknown)?);
             match request.topics.last_mut() {
                 Some(last) if last.topic_id == id => last.partitions.push(change),

@@ -71,7 +71,7 @@ impl KafkaConfigValue for Size {
     }
 }
 
-fn describe_setting<T: KafkaConfigValue>(
+fn reported_setting<T: KafkaConfigValue>(
     name: &'static str,
     field_name: &str,
     value: &T,
@@ -90,7 +90,7 @@ fn describe_setting<T: KafkaConfigValue>(
 
 macro_rules! kafka_settings {
     ($config:ident $default:ident: $($name:literal $field:ident;)+) => {
-        vec![$(describe_setting($name, stringify!($field), &$config.$field, &$default.$field)),+]
+        vec![$(reported_setting($name, stringify!($field), &$config.$field, &$default.$field)),+]
     };
 }
 

@@ -34,12 +34,12 @@ use crate::config::Config;
 use crate::place::PartitionId;
 use crate::wire::{str_bytes, topic_name};
 
-type ControlsByAddr = Arc<Mutex<BTreeMap<Addr, ControlPlane>>>;
+type ControlPlanesByAddr = Arc<Mutex<BTreeMap<Addr, ControlPlane>>>;
 
 /// Calls the target broker directly instead of connecting to it.
-struct InProcessPeers(ControlsByAddr);
+struct InProcessTransport(ControlPlanesByAddr);
 
-impl ControllerTransport for InProcessPeers {
+impl ControllerTransport for InProcessTransport {
     fn send(&self, to: &Addr, request: ControllerRequest, _: Duration) -> ControllerResponseFuture {
         let control = self.0.lock().get(to).cloned();
         Box::pin(async move {
@@ -52,7 +52,7 @@ impl ControllerTransport for InProcessPeers {
 struct TestCluster {
     dir: PathBuf,
     members: Vec<Member>,
-    controls: ControlsByAddr,
+    control_planes: ControlPlanesByAddr,
     machines: BTreeMap<u64, Machine>,
     boot_count: u64,
 }
@@ -73,7 +73,7 @@ impl TestCluster {
         TestCluster {
             dir,
             members: all,
-            controls: ControlsByAddr::default(),
+            control_planes: ControlPlanesByAddr::default(),
             machines: BTreeMap::new(),
             boot_count: 0,
         }
@@ -96,13 +96,15 @@ impl TestCluster {
         settings.iter().for_each(|(key, value)| config.set(key, value).unwrap());
         let members = Members { me: id, all: self.members.clone() };
         let host = machine.host();
-        let calls = InProcessPeers(self.controls.clone());
+        let calls = InProcessTransport(self.control_planes.clone());
         self.machines.insert(id, machine);
         let start = async move {
             super::start_control_plane(&host, &config, &members, Box::new(calls)).await.unwrap()
         };
         let control = self.run_on(id, start);
-        self.controls.lock().insert(self.members[id as usize - 1].client_addr.clone(), control);
+        self.control_planes
+            .lock()
+            .insert(self.members[id as usize - 1].client_addr.clone(), control);
     }
 
     /// Runs `work` on the host of broker `id` and returns its result.
@@ -118,17 +120,17 @@ impl TestCluster {
         rx.recv_timeout(Duration::from_secs(30)).expect("the test task should finish within 30 s")
     }
 
-    fn control(&self, id: u64) -> ControlPlane {
-        self.controls.lock()[&self.members[id as usize - 1].client_addr].clone()
+    fn control_plane(&self, id: u64) -> ControlPlane {
+        self.control_planes.lock()[&self.members[id as usize - 1].client_addr].clone()
     }
 
     /// Like `run_on`, but passes the broker's `ControlPlane` to `work`.
-    fn with_control<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    fn with_control_plane<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         id: u64,
         work: impl FnOnce(ControlPlane) -> F,
     ) -> T {
-        self.run_on(id, work(self.control(id)))
+        self.run_on(id, work(self.control_plane(id)))
     }
 
     /// Waits until the metadata of broker `id` satisfies `predicate`, and returns the image.
@@ -137,14 +139,14 @@ impl TestCluster {
         id: u64,
         predicate: impl Fn(&MetadataImage) -> bool + Send + Sync + 'static,
     ) -> Arc<MetadataImage> {
-        self.with_control(id, |control| async move {
+        self.with_control_plane(id, |control| async move {
             control.metadata().wait_for(|image| predicate(image).then_some(())).await;
             control.metadata().image()
         })
     }
 
     fn register_broker(&self, id: u64) -> i64 {
-        self.with_control(id, |control| async move {
+        self.with_control_plane(id, |control| async move {
             control.register_broker(false).await;
             control.spawn_tasks(false);
             control.broker_epoch()
@@ -153,12 +155,12 @@ impl TestCluster {
 
     /// Kills a broker's process without a clean shutdown.
     fn crash(&mut self, id: u64) {
-        self.controls.lock().remove(&self.members[id as usize - 1].client_addr);
+        self.control_planes.lock().remove(&self.members[id as usize - 1].client_addr);
         self.machines.remove(&id).unwrap().shutdown();
     }
 
     fn two_producer_ids(&self, id: u64) -> [i64; 2] {
-        self.with_control(id, |control| async move {
+        self.with_control_plane(id, |control| async move {
             [control.allocate_producer_id().await, control.allocate_producer_id().await]
         })
     }
@@ -170,8 +172,9 @@ impl TestCluster {
         let request = MetadataRequest::default()
             .with_topics(Some(vec![topic]))
             .with_allow_auto_topic_creation(auto_create);
-        let response = self
-            .with_control(id, |control| async move { control.handle_metadata(request, 9).await });
+        let response = self.with_control_plane(id, |control| async move {
+            control.handle_metadata(request, 9).await
+        });
         assert!(response.brokers.iter().any(|b| b.node_id.0 == id as i32 && b.port == 7001));
         response.topics.into_iter().next().unwrap()
     }
@@ -179,7 +182,7 @@ impl TestCluster {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        self.controls.lock().clear();
+        self.control_planes.lock().clear();
         self.machines.clear();
         let _ = std::fs::remove_dir_all(&self.dir);
     }
@@ -197,7 +200,8 @@ fn any_broker_serves_controller_requests() {
     let cluster = boot_three_brokers("control");
     let exists = ResponseError::TopicAlreadyExists.code();
     for id in 1..=3 {
-        let created = cluster.with_control(id, |c| async move { c.create_topic("t", 3, 3).await });
+        let created =
+            cluster.with_control_plane(id, |c| async move { c.create_topic("t", 3, 3).await });
         assert_eq!(created, if id == 1 { Ok(()) } else { Err(exists) });
         // Brokers other than the one that served the request may apply the entry later.
         cluster.wait_for_image(id, |image| image.topics.contains_key("t"));
@@ -233,11 +237,13 @@ fn any_broker_serves_controller_requests() {
     ]);
     for id in 1..=3 {
         let request = request.clone();
-        let response = cluster.with_control(id, |c| async move { c.create_topics(request).await });
+        let response =
+            cluster.with_control_plane(id, |c| async move { c.create_topics(request).await });
         let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         let first = if id == 1 { 0 } else { exists };
         assert_eq!(codes, [first, exists, 37, 38, 38, 40, first]);
-        let visible = cluster.control(id).metadata().unfiltered_image().topics.contains_key("y");
+        let visible =
+            cluster.control_plane(id).metadata().unfiltered_image().topics.contains_key("y");
         assert!(visible || id > 1, "a new topic is visible on the broker that served the request");
     }
 
@@ -248,7 +254,7 @@ fn any_broker_serves_controller_requests() {
     let transactional = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(StrBytes::from_static_str("x"))));
     let response =
-        cluster.with_control(1, |c| async move { c.init_producer_id(transactional).await });
+        cluster.with_control_plane(1, |c| async move { c.init_producer_id(transactional).await });
     assert_eq!((response.error_code, response.producer_id.0), (53, -1));
 }
 
@@ -256,8 +262,8 @@ fn any_broker_serves_controller_requests() {
 fn topic_changes_through_any_broker_reach_all_brokers() {
     let cluster = boot_three_brokers("admin");
     for id in 1..=3 {
-        cluster.with_control(1, |c| async move { c.create_topic("t", 2, 3).await }).unwrap();
-        let response = cluster.with_control(id, |c| async move {
+        cluster.with_control_plane(1, |c| async move { c.create_topic("t", 2, 3).await }).unwrap();
+        let response = cluster.with_control_plane(id, |c| async move {
             let grown =
                 c.create_partitions(create_partitions_request("t", 5)).await.results.remove(0);
             let shrunk =
@@ -314,14 +320,14 @@ fn set_config_request(topic: &str, name: &str, value: &str) -> IncrementalAlterC
 #[test]
 fn alter_partition_is_applied_once_and_reaches_all_brokers() {
     let cluster = boot_three_brokers("wishes");
-    cluster.with_control(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
+    cluster.with_control_plane(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     for id in 1..=3 {
         let place = PartitionId::new("t", id - 1);
         let image = cluster.wait_for_image(1, |image| image.topics.contains_key("t"));
         let state = image.partition("t", id - 1).unwrap().clone();
         let leader = state.leader as u64;
         cluster.wait_for_image(leader, |image| image.topics.contains_key("t"));
-        let shrunk = cluster.with_control(leader, |c| async move {
+        let shrunk = cluster.with_control_plane(leader, |c| async move {
             let old = (state.leader_epoch, state.partition_epoch);
             let done = c.alter_partition(&place, old.0, old.1, &[state.leader]).await;
             let stale = c.alter_partition(&place, old.0, old.1, &state.replicas).await;
@@ -335,7 +341,7 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
         assert_eq!(shrunk, (vec![leader as i32], 1));
     }
     // The next request waits for its own log entry, so all earlier entries are in the log by then.
-    cluster.with_control(1, |c| async move { c.create_topic("last", 1, 1).await }).unwrap();
+    cluster.with_control_plane(1, |c| async move { c.create_topic("last", 1, 1).await }).unwrap();
     for id in 1..=3 {
         let image = cluster.wait_for_image(id, |image| image.topics.contains_key("last"));
         let watermarks: Vec<i64> =
@@ -347,11 +353,11 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
 #[test]
 fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
     let mut cluster = boot_three_brokers("controller");
-    cluster.with_control(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
+    cluster.with_control_plane(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     let mut ids: BTreeSet<i64> = (1..=3).flat_map(|id| cluster.two_producer_ids(id)).collect();
-    let dead = cluster.control(1).controller_id();
+    let dead = cluster.control_plane(1).controller_id();
     assert!((1..=3).contains(&dead));
-    let old = cluster.control(dead as u64).broker_epoch();
+    let old = cluster.control_plane(dead as u64).broker_epoch();
     cluster.crash(dead as u64);
     for id in (1..=3).filter(|id| *id != dead as u64) {
         let image = cluster.wait_for_image(id, move |image| !image.is_alive(dead));
@@ -365,15 +371,15 @@ fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
     }
     cluster.boot(dead as u64);
     assert!(cluster.register_broker(dead as u64) > old);
-    assert!(cluster.control(dead as u64).metadata().image().is_alive(dead));
+    assert!(cluster.control_plane(dead as u64).metadata().image().is_alive(dead));
     ids.extend(cluster.two_producer_ids(dead as u64));
     assert_eq!(ids.len(), 12, "{ids:?}");
 
     // A broker that requests shutdown is fenced immediately and stays fenced, even though it is
     // still running.
     let leaving = if dead == 1 { 2 } else { 1 };
-    cluster.with_control(leaving, |c| async move { c.request_shutdown().await });
-    cluster.with_control(dead as u64, |c| async move {
+    cluster.with_control_plane(leaving, |c| async move { c.request_controlled_shutdown().await });
+    cluster.with_control_plane(dead as u64, |c| async move {
         let gone = leaving as i32;
         c.metadata().wait_for(|image| (!image.is_alive(gone)).then_some(())).await;
         c.host.clock().sleep(Duration::from_millis(300)).await;

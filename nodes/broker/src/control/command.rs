@@ -57,8 +57,8 @@ coded! {
         2 FenceBroker { broker: i32, broker_epoch: i64, election: ElectionPolicy }
         /// Unfences a broker.
         3 UnfenceBroker { broker: i32, broker_epoch: i64, election: ElectionPolicy }
-        /// Creates a topic, with replicas placed on hosts 1 to `host_count`.
-        4 CreateTopic { host_count: u8, partitions: u32, replication: u8, name: Arc<str> }
+        /// Creates a topic, with replicas placed on hosts 1 to `placement_host_count`.
+        4 CreateTopic { placement_host_count: u8, partitions: u32, replication: u8, name: Arc<str> }
         /// Changes a partition's ISR at its leader's request. The epochs are the leader's view.
         5 AlterIsr {
             topic_id: u64, partition: u32, broker: i32, broker_epoch: i64, leader_epoch: i32,
@@ -76,10 +76,10 @@ coded! {
         /// Deletes a topic and all its data.
         9 DeleteTopic { topic_id: u64 }
         /// Creates a topic that has setting overrides, or more partitions than `CreateTopic` allows.
-        10 CreateTopicV2 { host_count: u8, partitions: u32, replication: u8, settings: TopicOverrides, name: Arc<str> }
+        10 CreateTopicV2 { placement_host_count: u8, partitions: u32, replication: u8, settings: TopicOverrides, name: Arc<str> }
         /// Grows a topic to `total_partitions` partitions, with new replicas placed on hosts 1 to
-        /// `host_count`.
-        11 CreatePartitions { topic_id: u64, host_count: u8, total_partitions: u32 }
+        /// `placement_host_count`.
+        11 CreatePartitions { topic_id: u64, placement_host_count: u8, total_partitions: u32 }
         /// Changes a topic's settings.
         12 ConfigureTopic { topic_id: u64, changes: Vec<settings::SettingChange> }
         /// Stops trusting a broker's log after an unclean shutdown. From this entry on, the high
@@ -113,7 +113,7 @@ pub(super) fn is_valid_host_id(id: i32) -> bool {
 
 impl MetadataCommand {
     /// Whether this version recognises the command, including the kind of a group entry.
-    pub(crate) fn is_known(&self) -> bool {
+    pub(crate) fn is_known_kind(&self) -> bool {
         !matches!(self, MetadataCommand::ApplyGroupEntry { kind } if !GroupLogEntry::is_known_kind(*kind))
     }
 
@@ -182,7 +182,7 @@ mod tests {
             (MetadataCommand::FenceBroker { broker, broker_epoch: epoch, election }, [&[2][..], &fenced].concat()),
             (MetadataCommand::UnfenceBroker { broker, broker_epoch: epoch, election }, [&[3][..], &fenced].concat()),
             (
-                MetadataCommand::CreateTopic { host_count: 4, partitions: 258, replication: 3, name: "a.b".into() },
+                MetadataCommand::CreateTopic { placement_host_count: 4, partitions: 258, replication: 3, name: "a.b".into() },
                 b"\x04\x04\x02\x01\0\0\x03a.b".to_vec(),
             ),
             (
@@ -214,7 +214,7 @@ mod tests {
             (MetadataCommand::DeleteTopic { topic_id }, b"\x09\x09\0\0\0\0\0\0\0".to_vec()),
             (
                 MetadataCommand::CreateTopicV2 {
-                    host_count: 4,
+                    placement_host_count: 4,
                     partitions: 258,
                     replication: 3,
                     settings: retention_settings(),
@@ -223,7 +223,7 @@ mod tests {
                 b"\x0a\x04\x02\x01\0\0\x03\x01\x04\xff\xff\xff\xff\xff\xff\xff\xffa.b".to_vec(),
             ),
             (
-                MetadataCommand::CreatePartitions { topic_id, host_count: 4, total_partitions: 258 },
+                MetadataCommand::CreatePartitions { topic_id, placement_host_count: 4, total_partitions: 258 },
                 b"\x0b\x09\0\0\0\0\0\0\0\x04\x02\x01\0\0".to_vec(),
             ),
             (
@@ -298,8 +298,12 @@ mod tests {
     #[test]
     fn invalid_commands_decode_but_fail_validation() {
         let name = "x".repeat(MAX_TOPIC_NAME_LEN + 1).into();
-        let long =
-            MetadataCommand::CreateTopic { host_count: 3, partitions: 1, replication: 1, name };
+        let long = MetadataCommand::CreateTopic {
+            placement_host_count: 3,
+            partitions: 1,
+            replication: 1,
+            name,
+        };
         let many = MetadataCommand::RaiseWatermarks {
             watermarks: vec![(1, 1, 1); MAX_WATERMARKS_PER_COMMAND + 1],
         };

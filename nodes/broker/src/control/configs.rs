@@ -124,7 +124,8 @@ impl ControlPlane {
     fn config_entries(&self, resource_type: i8, name: &str) -> Result<Vec<Entry>, ConfigError> {
         match resource_type {
             RESOURCE_TOPIC => {
-                let topic = self.metadata.with_image(|image| image.topics.get(name).cloned());
+                let topic =
+                    self.metadata.with_applied_image(|image| image.topics.get(name).cloned());
                 Ok(self.topic_config_entries(
                     &topic.ok_or_else(|| unknown_topic_error(name))?.settings,
                 ))
@@ -308,7 +309,8 @@ impl ControlPlane {
         }
         let changes = self.parse_config_changes(resource)?;
         let name = &*resource.resource_name;
-        let topic = self.metadata.with_image(|image| image.topics.get(name).map(|topic| topic.id));
+        let topic =
+            self.metadata.with_applied_image(|image| image.topics.get(name).map(|topic| topic.id));
         let topic_id = topic.ok_or_else(|| unknown_topic_error(name))?;
         if validate_only || changes.is_empty() {
             return Ok(());

@@ -53,8 +53,9 @@ impl ControlPlane {
         };
         for (result, topic) in response.results.iter_mut().zip(&topics) {
             let invalid = result.error_code == ResponseError::InvalidPartitions.code();
-            let has_requested_count =
-                || self.metadata.with_image(|image| count(image, &topic.name) == topic.count);
+            let has_requested_count = || {
+                self.metadata.with_applied_image(|image| count(image, &topic.name) == topic.count)
+            };
             if retried && invalid && has_requested_count() {
                 // An earlier attempt created the partitions, but its response was lost.
                 (result.error_code, result.error_message) = (0, None);
@@ -101,12 +102,12 @@ impl ControlPlane {
             return Err((ResponseError::InvalidReplicaAssignment.code(), why.into()));
         }
         let name = &**requested.name;
-        let existing = self.metadata.with_image(|image| image.topics.get(name).cloned());
+        let existing = self.metadata.with_applied_image(|image| image.topics.get(name).cloned());
         let existing = existing.ok_or_else(|| {
             let code = ResponseError::UnknownTopicOrPartition.code();
             (code, format!("topic `{name}` does not exist"))
         })?;
-        let host_count = self.members.all.len() as u8;
+        let placement_host_count = self.cluster_members.all.len() as u8;
         let total_partitions = u32::try_from(requested.count).unwrap_or(0);
         let explain = |code: i16| match ResponseError::try_from_code(code) {
             Some(ResponseError::InvalidPartitions) => format!(
@@ -117,9 +118,9 @@ impl ControlPlane {
             Some(error) => error.to_string(),
             None => String::new(),
         };
-        let checked = self
-            .metadata
-            .with_image(|image| image.check_grow_topic(&existing, host_count, total_partitions));
+        let checked = self.metadata.with_applied_image(|image| {
+            image.check_grow_topic(&existing, placement_host_count, total_partitions)
+        });
         checked.map_err(|error| (error.code(), explain(error.code())))?;
         if validate_only {
             return Ok(());
@@ -127,7 +128,7 @@ impl ControlPlane {
         match self
             .propose(&MetadataCommand::CreatePartitions {
                 topic_id: existing.id,
-                host_count,
+                placement_host_count,
                 total_partitions,
             })
             .await

@@ -29,8 +29,9 @@ impl ControlPlane {
         };
         let names = request.topic_names.clone();
         let id = |image: &MetadataImage, name: &TopicName| image.topics.get(&***name).map(|t| t.id);
-        let topic_ids: Vec<Option<u64>> =
-            self.metadata.with_image(|image| names.iter().map(|name| id(image, name)).collect());
+        let topic_ids: Vec<Option<u64>> = self
+            .metadata
+            .with_applied_image(|image| names.iter().map(|name| id(image, name)).collect());
         // Pin the ids, so that a retry cannot delete a newer topic with the same name.
         let ids = topic_ids.iter().flat_map(|id| id.unwrap_or(0).to_be_bytes()).collect();
         let request = request.with_unknown_tagged_field(TOPIC_IDS_TAG, ids);
@@ -68,7 +69,8 @@ impl ControlPlane {
         let mut ids =
             ids.map(|ids| ids.as_chunks::<8>().0.iter().map(|id| u64::from_be_bytes(*id)));
         for name in request.topic_names {
-            let topic = self.metadata.with_image(|image| image.topics.get(&**name).map(|t| t.id));
+            let topic =
+                self.metadata.with_applied_image(|image| image.topics.get(&**name).map(|t| t.id));
             let expected_id = ids.as_mut().map(|ids| ids.next().unwrap_or(0));
             let topic = topic.filter(|id| expected_id.is_none_or(|expected_id| expected_id == *id));
             let outcome = match topic {

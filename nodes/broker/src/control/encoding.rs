@@ -32,7 +32,7 @@ const SNAPSHOT_FORMAT_V1: u8 = 1;
 const SNAPSHOT_FORMAT_V2: u8 = 2;
 
 /// Returns the oldest format that can represent the image.
-fn oldest_snapshot_format(image: &MetadataImage, has_groups: bool) -> u8 {
+fn min_snapshot_format_for(image: &MetadataImage, has_groups: bool) -> u8 {
     let fits_v1 = |topic: &Arc<TopicImage>| {
         let TopicImage { initial_leader_epoch, settings, partitions, .. } = &**topic;
         *initial_leader_epoch == 0
@@ -57,7 +57,7 @@ pub(crate) fn encode_groups(store: &GroupStore) -> Option<Vec<u8>> {
 /// Encodes the image, followed by the already encoded consumer groups.
 pub(crate) fn encode_snapshot(image: &MetadataImage, groups: Option<Vec<u8>>) -> Bytes {
     let mut out = Vec::with_capacity(estimate_snapshot_size(image) as usize);
-    let format = oldest_snapshot_format(image, groups.is_some());
+    let format = min_snapshot_format_for(image, groups.is_some());
     (format, image.applied_index, image.next_producer_id).encode_into(&mut out);
     if format == SNAPSHOT_FORMAT_V2 {
         (image.initial_leader_epoch, image.strict_min_isr).encode_into(&mut out);
@@ -141,7 +141,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Option<(MetadataImage, GroupStore
         SNAPSHOT_FORMAT_V1 => GroupStore::default(),
         _ => GroupStore::decode_from(from)?,
     };
-    let format_matches = format == oldest_snapshot_format(&image, groups.iter().next().is_some());
+    let format_matches = format == min_snapshot_format_for(&image, groups.iter().next().is_some());
     (from.is_empty() && format_matches).then_some((image, groups))
 }
 

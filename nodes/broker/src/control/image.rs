@@ -346,12 +346,17 @@ impl MetadataImage {
             MetadataCommand::CreateTopic { partitions, .. } if *partitions > MAX_V1_PARTITIONS => {
                 Err(rejected_result(ResponseError::InvalidPartitions))
             }
-            MetadataCommand::CreateTopic { host_count: hosts, partitions, replication, name } => {
+            MetadataCommand::CreateTopic {
+                placement_host_count: hosts,
+                partitions,
+                replication,
+                name,
+            } => {
                 let settings = TopicOverrides::default();
                 self.create_topic(index, name, *hosts, (*partitions, *replication), settings)
             }
             MetadataCommand::CreateTopicV2 {
-                host_count: hosts,
+                placement_host_count: hosts,
                 partitions,
                 replication,
                 settings,
@@ -366,7 +371,7 @@ impl MetadataImage {
             MetadataCommand::DeleteTopic { topic_id: topic } => self.delete_topic(*topic),
             MetadataCommand::CreatePartitions {
                 topic_id: topic,
-                host_count: hosts,
+                placement_host_count: hosts,
                 total_partitions: partitions,
             } => self.grow_topic(*topic, *hosts, *partitions),
             MetadataCommand::ConfigureTopic { topic_id: topic, changes } => {

@@ -16,10 +16,10 @@ const HOST_COUNT: i32 = 4;
 const TOPIC_NAMES: [&str; 3] = ["a", "b", "c.d-e_F"];
 
 /// Random bytes that select a command and its arguments.
-type CommandSeed = [u8; 10];
+type CommandEntropy = [u8; 10];
 
 /// Builds a command whose ids and epochs are likely to be valid for `image`.
-fn command_from_seed(image: &MetadataImage, step: &CommandSeed) -> MetadataCommand {
+fn command_from_entropy(image: &MetadataImage, step: &CommandEntropy) -> MetadataCommand {
     let [kind, broker, name, partition, election, number, extra @ ..] = *step;
     let broker = i32::from(broker) % HOST_COUNT + 1;
     let name = TOPIC_NAMES[usize::from(name) % 3];
@@ -45,11 +45,11 @@ fn command_from_seed(image: &MetadataImage, step: &CommandSeed) -> MetadataComma
         3..7 => MetadataCommand::FenceBroker { broker, broker_epoch, election },
         7..11 => MetadataCommand::UnfenceBroker { broker, broker_epoch, election },
         11..13 => {
-            let host_count = HOST_COUNT as u8;
+            let placement_host_count = HOST_COUNT as u8;
             let replication = number % 6;
             let name = name.into();
             MetadataCommand::CreateTopic {
-                host_count,
+                placement_host_count,
                 partitions: u32::from(extra[0] % 5),
                 replication,
                 name,
@@ -79,17 +79,23 @@ fn command_from_seed(image: &MetadataImage, step: &CommandSeed) -> MetadataComma
         21..23 => MetadataCommand::DeleteTopic { topic_id },
         23..25 => MetadataCommand::CreatePartitions {
             topic_id,
-            host_count: HOST_COUNT as u8,
+            placement_host_count: HOST_COUNT as u8,
             total_partitions: u32::from(number % 8),
         },
         25 => {
             let mut settings = TopicOverrides::default();
             settings.apply(&[(extra[1] % 3, true, u64::from(extra[2]))]);
-            let host_count = HOST_COUNT as u8;
+            let placement_host_count = HOST_COUNT as u8;
             let replication = number % 6;
             let name = name.into();
             let partitions = u32::from(extra[0] % 5);
-            MetadataCommand::CreateTopicV2 { host_count, partitions, replication, settings, name }
+            MetadataCommand::CreateTopicV2 {
+                placement_host_count,
+                partitions,
+                replication,
+                settings,
+                name,
+            }
         }
         26 => {
             let changes = vec![(number % 3, extra[0] % 3 > 0, u64::from(extra[1]))];
@@ -149,7 +155,7 @@ fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: 
 proptest! {
     #[test]
     fn image_keeps_invariants_and_replays_deterministically(
-        steps in prop::collection::vec(any::<CommandSeed>(), 0..120), snapshot_at in 0usize..120,
+        steps in prop::collection::vec(any::<CommandEntropy>(), 0..120), snapshot_at in 0usize..120,
     ) {
         let mut image = MetadataImage::default();
         let mut allocated = Vec::new();
@@ -160,7 +166,7 @@ proptest! {
                 snapshot = Some(encoding::encode_snapshot(&image, None));
             }
             let index = number as u64 + 1;
-            let command = command_from_seed(&image, step);
+            let command = command_from_entropy(&image, step);
             let before = image.clone();
             let (outcome, _) = image.apply(index, &command);
             assert_invariants(&image);
@@ -206,12 +212,12 @@ proptest! {
 
     #[test]
     fn corrupt_snapshot_is_rejected_or_round_trips(
-        steps in prop::collection::vec(any::<CommandSeed>(), 0..60),
+        steps in prop::collection::vec(any::<CommandEntropy>(), 0..60),
         at in any::<prop::sample::Index>(), flip in 1u8..=255,
     ) {
         let mut image = MetadataImage::default();
         for (number, step) in steps.iter().enumerate() {
-            let command = command_from_seed(&image, step);
+            let command = command_from_entropy(&image, step);
             image.apply(number as u64 + 1, &command);
         }
         let mut bytes = encoding::encode_snapshot(&image, None).to_vec();
@@ -234,8 +240,12 @@ pub(super) fn three_broker_image() -> MetadataImage {
             .apply(broker as u64, &register_command(broker, broker as u128, ElectionPolicy::Clean));
     }
     let name: Arc<str> = "t".into();
-    let create =
-        MetadataCommand::CreateTopic { host_count: 3, partitions: 1, replication: 3, name };
+    let create = MetadataCommand::CreateTopic {
+        placement_host_count: 3,
+        partitions: 1,
+        replication: 3,
+        name,
+    };
     assert_eq!(image.apply(4, &create).0, CommandResult::TopicCreated { topic_id: 4 });
     image
 }
@@ -318,7 +328,7 @@ fn recreated_topic_gets_new_id_and_leader_epoch() {
     assert_eq!(image.apply(7, &MetadataCommand::DeleteTopic { topic_id: 4 }).0, unknown_topic);
     assert!(image.topics.is_empty() && image.partition_count() == 0);
     let create = MetadataCommand::CreateTopic {
-        host_count: 3,
+        placement_host_count: 3,
         partitions: 1,
         replication: 3,
         name: "t".into(),
@@ -350,7 +360,11 @@ fn topic_grows_but_never_shrinks() {
         image
             .apply(
                 index,
-                &MetadataCommand::CreatePartitions { topic_id: 4, host_count: 3, total_partitions },
+                &MetadataCommand::CreatePartitions {
+                    topic_id: 4,
+                    placement_host_count: 3,
+                    total_partitions,
+                },
             )
             .0
     };
@@ -540,7 +554,12 @@ fn topics_are_validated_and_placed_round_robin() {
         let name: Arc<str> = name.into();
         let (answer, _) = image.apply(
             index,
-            &MetadataCommand::CreateTopic { host_count: 3, partitions, replication, name },
+            &MetadataCommand::CreateTopic {
+                placement_host_count: 3,
+                partitions,
+                replication,
+                name,
+            },
         );
         (answer, image.clone())
     };
@@ -580,8 +599,12 @@ fn topics_are_validated_and_placed_round_robin() {
 fn offline_broker_gets_a_replica_but_is_not_in_isr() {
     let mut image = MetadataImage::default();
     let name: Arc<str> = "t".into();
-    let create =
-        MetadataCommand::CreateTopic { host_count: 3, partitions: 3, replication: 3, name };
+    let create = MetadataCommand::CreateTopic {
+        placement_host_count: 3,
+        partitions: 3,
+        replication: 3,
+        name,
+    };
     let no_leader = rejected_result(ResponseError::LeaderNotAvailable);
     assert_eq!(image.apply(1, &create).0, no_leader, "no broker is alive");
     image.apply(2, &register_command(2, 1, ElectionPolicy::Clean));

@@ -27,7 +27,7 @@ pub(super) struct BrokerSessions {
     /// Whether this broker was the controller at the last check.
     is_controller: bool,
     /// Whether this broker has allocated producer ids since it became the controller.
-    pub(super) has_allocated_ids: bool,
+    pub(super) has_allocated_producer_ids: bool,
     last_heartbeat: BTreeMap<i32, Mono>,
     last_check: Mono,
 }
@@ -38,7 +38,7 @@ impl BrokerSessions {
     pub(super) fn set_is_controller(&mut self, is_controller: bool) {
         if is_controller && !self.is_controller {
             self.last_heartbeat.clear();
-            self.has_allocated_ids = false;
+            self.has_allocated_producer_ids = false;
         }
         self.is_controller = is_controller;
     }
@@ -91,7 +91,7 @@ pub(super) async fn run_liveness_checks(control: ControlPlane) {
             let now = control.host.now();
             control
                 .metadata
-                .with_image(|image| sessions.find_expired(now, image, session, interval))
+                .with_applied_image(|image| sessions.find_expired(now, image, session, interval))
         };
         for (broker, epoch) in expired {
             control.fence_broker(broker, epoch).await;

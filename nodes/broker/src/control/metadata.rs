@@ -32,14 +32,14 @@ pub(crate) struct MetadataCache {
 
 struct MetadataCacheShared {
     state: Mutex<MetadataCacheState>,
-    changed: Notify,
+    change_notify: Notify,
     /// This broker's id, if the partitions that it should follow are hidden from it.
     hide_followed_for_broker: Option<i32>,
 }
 
 #[derive(Default)]
 struct MetadataCacheState {
-    image: MetadataImage,
+    applied_image: MetadataImage,
     version: u64,
     /// High watermarks that were set locally and are not in the log.
     local_watermarks: BTreeMap<PartitionId, i64>,
@@ -56,7 +56,7 @@ impl MetadataCacheState {
 
     fn snapshot(&mut self) -> Arc<MetadataImage> {
         let build = || {
-            let mut image = self.image.clone();
+            let mut image = self.applied_image.clone();
             self.local_watermarks
                 .iter()
                 .for_each(|(place, end)| image.raise_watermark_locally(place, *end));
@@ -72,7 +72,7 @@ impl MetadataCache {
     pub(crate) fn new(hide_followed_from: Option<i32>) -> MetadataCache {
         let shared = MetadataCacheShared {
             state: Mutex::default(),
-            changed: Notify::new(),
+            change_notify: Notify::new(),
             hide_followed_for_broker: hide_followed_from,
         };
         MetadataCache { shared: Arc::new(shared) }
@@ -104,7 +104,7 @@ impl MetadataCache {
     /// version.
     pub(crate) async fn wait_for_change(&self, seen: u64) -> u64 {
         loop {
-            let mut notified = pin!(self.shared.changed.notified());
+            let mut notified = pin!(self.shared.change_notify.notified());
             notified.as_mut().enable();
             let version = self.version();
             if version > seen {
@@ -134,26 +134,26 @@ impl MetadataCache {
     }
 
     /// Calls `f` with the image built from the log, which excludes local watermarks.
-    pub(crate) fn with_image<T>(&self, f: impl FnOnce(&MetadataImage) -> T) -> T {
-        f(&self.shared.state.lock().image)
+    pub(crate) fn with_applied_image<T>(&self, f: impl FnOnce(&MetadataImage) -> T) -> T {
+        f(&self.shared.state.lock().applied_image)
     }
 
     /// Applies the command of the log entry at `index`.
     pub(super) fn apply(&self, index: u64, command: &MetadataCommand) -> CommandResult {
         let mut state = self.shared.state.lock();
-        let (outcome, change) = state.image.apply(index, command);
+        let (outcome, change) = state.applied_image.apply(index, command);
         if let (
             MetadataCommand::DeleteTopic { .. },
-            MetadataCacheState { image, local_watermarks, .. },
+            MetadataCacheState { applied_image, local_watermarks, .. },
         ) = (command, &mut *state)
         {
-            local_watermarks.retain(|place, _| image.topics.contains_key(&place.topic));
+            local_watermarks.retain(|place, _| applied_image.topics.contains_key(&place.topic));
         }
         state.invalidate_snapshots();
         if change == ImageChange::Structure {
             state.version += 1;
             drop(state);
-            self.shared.changed.notify_waiters();
+            self.shared.change_notify.notify_waiters();
         }
         outcome
     }
@@ -161,15 +161,15 @@ impl MetadataCache {
     /// Replaces the image with one restored from a Raft snapshot.
     pub(super) fn replace_image(&self, image: MetadataImage) {
         let mut state = self.shared.state.lock();
-        if state.image.initial_leader_epoch != image.initial_leader_epoch {
+        if state.applied_image.initial_leader_epoch != image.initial_leader_epoch {
             // Topics were deleted, and may have been recreated.
             state.local_watermarks.clear();
         }
-        state.image = image;
+        state.applied_image = image;
         state.version += 1;
         state.invalidate_snapshots();
         drop(state);
-        self.shared.changed.notify_waiters();
+        self.shared.change_notify.notify_waiters();
     }
 }
 
@@ -207,8 +207,12 @@ mod tests {
     fn create_test_topic(metadata: &MetadataCache) {
         (1..=3).for_each(|broker| register_broker(metadata, broker as u64, broker));
         let name: Arc<str> = "t".into();
-        let create =
-            MetadataCommand::CreateTopic { host_count: 3, partitions: 3, replication: 3, name };
+        let create = MetadataCommand::CreateTopic {
+            placement_host_count: 3,
+            partitions: 3,
+            replication: 3,
+            name,
+        };
         assert_eq!(metadata.apply(4, &create), CommandResult::TopicCreated { topic_id: 4 });
     }
 
@@ -230,12 +234,12 @@ mod tests {
     fn local_watermark_is_visible_but_not_in_the_log() {
         let metadata = MetadataCache::new(None);
         create_test_topic(&metadata);
-        let hash = metadata.with_image(MetadataImage::hash);
+        let hash = metadata.with_applied_image(MetadataImage::hash);
         metadata.raise_local_watermark(&PartitionId::new("t", 2), 9);
         metadata.raise_local_watermark(&PartitionId::new("t", 2), 8);
         metadata.raise_local_watermark(&PartitionId::new("unknown", 0), 1);
         assert_eq!(metadata.image().partition("t", 2).unwrap().high_watermark, 9);
-        assert_eq!(metadata.with_image(MetadataImage::hash), hash);
+        assert_eq!(metadata.with_applied_image(MetadataImage::hash), hash);
         metadata.apply(5, &MetadataCommand::RaiseWatermarks { watermarks: vec![(4, 2, 20)] });
         assert_eq!(metadata.image().partition("t", 2).unwrap().high_watermark, 20);
     }

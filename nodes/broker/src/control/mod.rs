@@ -101,13 +101,13 @@ pub(crate) struct ControlPlaneShared {
     host: Host,
     thread: Thread,
     config: BrokerSettings,
-    members: Members,
+    cluster_members: Members,
     broker_id: i32,
     raft: Raft,
     metadata: MetadataCache,
     /// The consumer group state replicated through the log.
     group_store: SharedGroupStore,
-    peers: Box<dyn ControllerTransport>,
+    transport: Box<dyn ControllerTransport>,
     bugs: InjectedBugs,
     /// A random id that identifies this boot.
     incarnation: u128,
@@ -125,7 +125,7 @@ pub(crate) async fn start_control_plane(
     host: &Host,
     config: &Config,
     members: &Members,
-    peers: Box<dyn ControllerTransport>,
+    transport: Box<dyn ControllerTransport>,
 ) -> io::Result<ControlPlane> {
     let broker_id = i32::try_from(members.me).unwrap_or(-1);
     let hide_followed_from = (!config.own.metadata_replication).then_some(broker_id);
@@ -147,12 +147,12 @@ pub(crate) async fn start_control_plane(
     let inner = ControlPlaneShared {
         thread: host.thread("control"),
         config: config.own.clone(),
-        members: members.clone(),
+        cluster_members: members.clone(),
         broker_id,
         raft,
         metadata,
         group_store,
-        peers,
+        transport,
         bugs,
         incarnation,
         broker_epoch: AtomicI64::new(-1),
@@ -190,11 +190,11 @@ impl ControlPlaneShared {
 
     /// Whether this broker is the controller according to its local Raft state, which may be stale.
     pub(crate) fn is_controller(&self) -> bool {
-        self.raft.leader(METADATA_RAFT_GROUP) == self.members.me
+        self.raft.leader(METADATA_RAFT_GROUP) == self.cluster_members.me
     }
 
-    fn is_member(&self, broker: i32) -> bool {
-        u64::try_from(broker).is_ok_and(|id| id > 0 && self.members.get(id).is_some())
+    fn is_cluster_member(&self, broker: i32) -> bool {
+        u64::try_from(broker).is_ok_and(|id| id > 0 && self.cluster_members.get(id).is_some())
     }
 
     /// The policy that this controller uses to elect partition leaders.
@@ -295,11 +295,11 @@ impl ControlPlane {
         request: ControllerRequest,
     ) -> Option<ControllerResponse> {
         let leader = self.raft.leader(METADATA_RAFT_GROUP);
-        let response = if leader == self.members.me {
+        let response = if leader == self.cluster_members.me {
             self.serve_as_controller(request).await
         } else {
-            let addr = &self.members.get(leader)?.client_addr;
-            self.peers.send(addr, request, self.request_timeout()).await.ok()?
+            let addr = &self.cluster_members.get(leader)?.client_addr;
+            self.transport.send(addr, request, self.request_timeout()).await.ok()?
         };
         (!response.should_retry()).then_some(response)
     }
@@ -341,9 +341,9 @@ impl ControlPlane {
     /// Requests a controlled shutdown: the controller fences this broker, so that leadership of its
     /// partitions moves before it exits. Sends nothing in a single-broker cluster. Waits
     /// indefinitely if there is no controller.
-    pub(crate) async fn request_shutdown(&self) {
+    pub(crate) async fn request_controlled_shutdown(&self) {
         self.shutting_down.store(true, Ordering::SeqCst);
-        if self.members.all.len() == 1 {
+        if self.cluster_members.all.len() == 1 {
             return;
         }
         let heartbeat = self.heartbeat_request().with_want_shut_down(true);
@@ -351,7 +351,7 @@ impl ControlPlane {
     }
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
-        let applied = self.metadata.with_image(|image| image.applied_index);
+        let applied = self.metadata.with_applied_image(|image| image.applied_index);
         BrokerHeartbeatRequest::default()
             .with_broker_id(self.broker_id.into())
             .with_broker_epoch(self.broker_epoch())

@@ -29,7 +29,7 @@ pub(super) fn rejection_code(outcome: &CommandResult) -> i16 {
     }
 }
 
-/// Converts a topic UUID back to the internal topic id (the inverse of `topic_id`). Returns 0,
+/// Converts a topic UUID back to the internal topic id (the inverse of `topic_uuid`). Returns 0,
 /// which no topic has, if this cluster cannot have issued the UUID.
 fn topic_id_from_uuid(id: u128) -> u64 {
     u64::try_from(id).unwrap_or(0)
@@ -52,7 +52,9 @@ impl ControlPlane {
                 ControllerResponse::AlterPartition(self.serve_alter_partition(request).await)
             }
             ControllerRequest::AllocateProducerIds(request) => {
-                ControllerResponse::AllocateProducerIds(self.serve_producer_ids(request).await)
+                ControllerResponse::AllocateProducerIds(
+                    self.serve_allocate_producer_ids(request).await,
+                )
             }
             ControllerRequest::CreateTopics(request) => {
                 ControllerResponse::CreateTopics(self.serve_create_topics(request).await)
@@ -75,14 +77,14 @@ impl ControlPlane {
     ) -> BrokerRegistrationResponse {
         let out = BrokerRegistrationResponse::default();
         let broker = request.broker_id.0;
-        if !self.is_member(broker) {
+        if !self.is_cluster_member(broker) {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }
         let min_isr = match self.config.unclean_stop {
             UncleanStop::Distrusted => u8::try_from(self.config.min_insync_replicas).unwrap_or(1),
             UncleanStop::Trusted => 0,
         };
-        if self.metadata.with_image(|image| image.strict_min_isr != min_isr) {
+        if self.metadata.with_applied_image(|image| image.strict_min_isr != min_isr) {
             match self.propose(&MetadataCommand::SetStrictMinIsr { min_isr }).await {
                 CommandResult::Done { .. } => {}
                 other => return out.with_error_code(rejection_code(&other)),
@@ -113,7 +115,7 @@ impl ControlPlane {
         }
         let id = request.broker_id.0;
         let epoch = request.broker_epoch;
-        let registered = self.metadata.with_image(|image| image.brokers.get(&id).cloned());
+        let registered = self.metadata.with_applied_image(|image| image.brokers.get(&id).cloned());
         let Some(broker) = registered.filter(|broker| broker.epoch == epoch) else {
             return out.with_error_code(ResponseError::StaleBrokerEpoch.code());
         };
@@ -141,7 +143,7 @@ impl ControlPlane {
     ) -> AlterPartitionResponse {
         let requester = (request.broker_id.0, request.broker_epoch);
         let mut out = AlterPartitionResponse::default();
-        let watermark_error = self.serve_watermarks(&request).await;
+        let watermark_error = self.serve_raise_watermarks(&request).await;
         for topic in request.topics {
             let mut topic_response = TopicData::default().with_topic_id(topic.topic_id);
             for partition in topic.partitions {
@@ -169,7 +171,7 @@ impl ControlPlane {
 
     /// Appends all high watermarks in `request` to the metadata log. Returns the first error code,
     /// or 0 on success.
-    async fn serve_watermarks(&self, request: &AlterPartitionRequest) -> i16 {
+    async fn serve_raise_watermarks(&self, request: &AlterPartitionRequest) -> i16 {
         let mut ends = Vec::new();
         for topic in &request.topics {
             for partition_request in &topic.partitions {
@@ -209,8 +211,8 @@ impl ControlPlane {
             return reject(ResponseError::UnknownTopicOrPartition);
         };
         let epochs_valid = wish.leader_epoch >= 0 && wish.partition_epoch >= 0 && epoch >= 0;
-        let all_are_members = wish.new_isr.iter().all(|replica| self.is_member(replica.0));
-        if !epochs_valid || !all_are_members || !self.is_member(broker) {
+        let all_are_members = wish.new_isr.iter().all(|replica| self.is_cluster_member(replica.0));
+        if !epochs_valid || !all_are_members || !self.is_cluster_member(broker) {
             return reject(ResponseError::InvalidRequest);
         }
         let command = MetadataCommand::AlterIsr {
@@ -220,7 +222,7 @@ impl ControlPlane {
             broker_epoch: epoch,
             leader_epoch: wish.leader_epoch,
             partition_epoch: wish.partition_epoch,
-            isr: wish.new_isr.iter().take(self.members.all.len()).map(|b| b.0).collect(),
+            isr: wish.new_isr.iter().take(self.cluster_members.all.len()).map(|b| b.0).collect(),
         };
         match self.propose(&command).await {
             CommandResult::IsrAltered { leader, leader_epoch, partition_epoch, isr } => out
@@ -232,21 +234,21 @@ impl ControlPlane {
         }
     }
 
-    async fn serve_producer_ids(
+    async fn serve_allocate_producer_ids(
         &self,
         request: AllocateProducerIdsRequest,
     ) -> AllocateProducerIdsResponse {
         let out = AllocateProducerIdsResponse::default();
         let broker = request.broker_id.0;
         let broker_epoch = request.broker_epoch;
-        if !self.is_member(broker) || broker_epoch < 0 {
+        if !self.is_cluster_member(broker) || broker_epoch < 0 {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }
         let is_controller = self.is_controller();
         let is_first_allocation = {
             let mut sessions = self.sessions.lock();
             sessions.set_is_controller(is_controller);
-            !std::mem::replace(&mut sessions.has_allocated_ids, is_controller)
+            !std::mem::replace(&mut sessions.has_allocated_producer_ids, is_controller)
         };
         let restart_from_zero =
             self.bugs.producer_id_reused && is_controller && is_first_allocation;

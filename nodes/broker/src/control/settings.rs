@@ -23,7 +23,7 @@ fn zero_to_unlimited(value: u64) -> i64 {
 /// The definition of a setting that a topic can override.
 pub(crate) struct TopicSettingSpec {
     /// The setting's key in the metadata log.
-    log_key: u8,
+    metadata_log_key: u8,
     pub(crate) name: &'static str,
     /// Kafka's name for the broker setting that applies if the topic has no override.
     pub(crate) broker_setting_name: &'static str,
@@ -39,7 +39,7 @@ macro_rules! known {
     ($($doc:literal $key:literal $name:literal $broker:literal $min:tt..$max:tt $value:expr;)+) => {
         /// All settings that a topic can override, sorted by name.
         pub(crate) static TOPIC_SETTINGS: &[TopicSettingSpec] = &[$(TopicSettingSpec {
-            log_key: $key,
+            metadata_log_key: $key,
             name: $name,
             broker_setting_name: $broker,
             min: $min,
@@ -202,9 +202,9 @@ pub(crate) fn parse_setting_change(
     if let Some(spec) = TOPIC_SETTINGS.iter().find(|spec| spec.name == name) {
         return match op {
             ConfigOp::Set(text) => {
-                spec.parse(text).map(|value| Some((spec.log_key, true, value as u64)))
+                spec.parse(text).map(|value| Some((spec.metadata_log_key, true, value as u64)))
             }
-            ConfigOp::Reset => Ok(Some((spec.log_key, false, 0))),
+            ConfigOp::Reset => Ok(Some((spec.metadata_log_key, false, 0))),
             ConfigOp::Append(_) | ConfigOp::Subtract(_) => {
                 Err(format!("{name} is a number, so there is no list to change"))
             }
@@ -238,7 +238,7 @@ impl TopicSettingSpec {
 
     /// Returns the topic's override for this setting, if any.
     pub(crate) fn override_in(&self, settings: &TopicOverrides) -> Option<i64> {
-        settings.by_key.get(&self.log_key).copied()
+        settings.by_key.get(&self.metadata_log_key).copied()
     }
 }
 

@@ -58,8 +58,9 @@ impl MetadataStateMachine {
         if let GroupLogEntry::CommitOffsets { offsets, .. } = &mut entry {
             // A topic may have been deleted since the commit was proposed.
             let exists = |image: &MetadataImage, topic: &str| image.topics.contains_key(topic);
-            self.metadata
-                .with_image(|image| offsets.0.retain(|offset| exists(image, &offset.topic)));
+            self.metadata.with_applied_image(|image| {
+                offsets.0.retain(|offset| exists(image, &offset.topic))
+            });
         }
         match self.group_store.with_mut(|store| store.apply(&entry, self.bugs)) {
             Ok(()) => CommandResult::Done { changed: true },
@@ -69,7 +70,7 @@ impl MetadataStateMachine {
 
     /// Deletes a topic and all committed offsets for it.
     fn delete_topic(&self, index: u64, topic_id: u64) -> CommandResult {
-        let name = self.metadata.with_image(|image| image.topic_name(topic_id).cloned());
+        let name = self.metadata.with_applied_image(|image| image.topic_name(topic_id).cloned());
         let outcome = self.metadata.apply(index, &MetadataCommand::DeleteTopic { topic_id });
         if let Some(name) = name {
             self.group_store.with_mut(|store| store.remove_topic_offsets(&name));
@@ -80,7 +81,7 @@ impl MetadataStateMachine {
 
 impl StateMachine for MetadataStateMachine {
     fn knows(&self, context: &[u8]) -> bool {
-        MetadataCommand::decode(context).is_some_and(|command| command.is_known())
+        MetadataCommand::decode(context).is_some_and(|command| command.is_known_kind())
     }
 
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, payload: &Bytes) -> Bytes {
@@ -99,7 +100,9 @@ impl StateMachine for MetadataStateMachine {
     fn snapshot(&self) -> Snapshot {
         let mut out = Snapshot::new();
         let groups = self.group_store.with(encoding::encode_groups);
-        out.push(self.metadata.with_image(|image| encoding::encode_snapshot(image, groups)));
+        out.push(
+            self.metadata.with_applied_image(|image| encoding::encode_snapshot(image, groups)),
+        );
         out
     }
 
@@ -116,12 +119,12 @@ impl StateMachine for MetadataStateMachine {
 
     fn state_hash(&self) -> u64 {
         self.metadata
-            .with_image(|image| image.hash())
+            .with_applied_image(|image| image.hash())
             .wrapping_add(self.group_store.with(GroupStore::hash))
     }
 
     fn size(&self) -> u64 {
-        self.metadata.with_image(encoding::estimate_snapshot_size)
+        self.metadata.with_applied_image(encoding::estimate_snapshot_size)
             + self.group_store.with(GroupStore::approx_encoded_size)
     }
 
@@ -135,7 +138,7 @@ impl StateMachine for MetadataStateMachine {
         (!uncharged.is_empty()).then(|| -> StateMachineFuture {
             Box::pin(async move {
                 for bytes in uncharged {
-                    thread.run(Work { kind: "metadata_apply", bytes }, || ()).await;
+                    thread.run_job(Work { kind: "metadata_apply", bytes }, || ()).await;
                 }
                 Ok(())
             })

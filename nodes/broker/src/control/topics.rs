@@ -94,7 +94,7 @@ impl ControlPlane {
                 image
                     .topics
                     .iter()
-                    .map(|(name, topic)| describe_topic(&image, name, topic))
+                    .map(|(name, topic)| topic_metadata_entry(&image, name, topic))
                     .collect()
             }
             Some(requested) => {
@@ -122,7 +122,8 @@ impl ControlPlane {
     /// Returns the id, host and client port of each live broker. Always includes this broker.
     fn live_brokers(&self) -> Vec<(BrokerId, StrBytes, i32)> {
         let image = self.metadata.unfiltered_image();
-        let all = self.members.all.iter().map(|member| (member.id as i32, &member.client_addr.0));
+        let all =
+            self.cluster_members.all.iter().map(|member| (member.id as i32, &member.client_addr.0));
         let live = all.filter(|(id, _)| image.is_alive(*id) || *id == self.broker_id);
         let endpoints = live.map(|(id, addr)| (id, split_host_port(addr)));
         endpoints.map(|(id, (host, port))| (BrokerId(id), host, port)).collect()
@@ -146,7 +147,7 @@ impl ControlPlane {
     /// would wait for a minute.
     fn advertised_controller(&self) -> i32 {
         let controller = self.controller_id();
-        if self.metadata.with_image(|image| image.is_alive(controller)) {
+        if self.metadata.with_applied_image(|image| image.is_alive(controller)) {
             controller
         } else {
             self.broker_id
@@ -155,7 +156,7 @@ impl ControlPlane {
 
     /// Returns the host and port on which clients reach `broker`.
     pub(crate) fn client_address_of(&self, broker: i32) -> Option<(StrBytes, i32)> {
-        let member = u64::try_from(broker).ok().and_then(|id| self.members.get(id))?;
+        let member = u64::try_from(broker).ok().and_then(|id| self.cluster_members.get(id))?;
         Some(split_host_port(&member.client_addr.0))
     }
 
@@ -179,12 +180,12 @@ impl ControlPlane {
             let name = image.topic_name(requested.topic_id.as_u128() as u64);
             let existing = name.and_then(|name| image.topics.get_key_value(name));
             return match existing {
-                Some((name, topic)) => describe_topic(&image, name, topic),
+                Some((name, topic)) => topic_metadata_entry(&image, name, topic),
                 None => error_response(ResponseError::UnknownTopicId),
             };
         };
         if let Some((name, topic)) = image.topics.get_key_value(&**name) {
-            return describe_topic(&image, name, topic);
+            return topic_metadata_entry(&image, name, topic);
         }
         if !is_valid_topic_name(name) {
             return error_response(ResponseError::InvalidTopicException);
@@ -205,7 +206,7 @@ impl ControlPlane {
                 image
                     .topics
                     .get_key_value(&**name)
-                    .map(|(name, topic)| describe_topic(image, name, topic))
+                    .map(|(name, topic)| topic_metadata_entry(image, name, topic))
             };
             self.metadata.wait_for(find_topic).await
         };
@@ -304,7 +305,7 @@ impl ControlPlane {
         validate_only: bool,
     ) -> CreatableTopicResult {
         let out = CreatableTopicResult::default().with_name(requested.name.clone());
-        let hosts = self.members.all.len() as u64;
+        let hosts = self.cluster_members.all.len() as u64;
         let reject = |code: i16| {
             let why = StrBytes::from_string(create_error_message(code, &requested, hosts));
             out.clone().with_error_code(code).with_error_message(Some(why))
@@ -318,11 +319,11 @@ impl ControlPlane {
             n => u8::try_from(n).unwrap_or(0),
         };
         let name: Arc<str> = (&**requested.name).into();
-        let host_count: u8 = hosts as u8;
+        let placement_host_count: u8 = hosts as u8;
         let check = |image: &MetadataImage| {
-            image.check_create_topic(&name, host_count, (partitions, replication))
+            image.check_create_topic(&name, placement_host_count, (partitions, replication))
         };
-        if let Err(error) = self.metadata.with_image(check) {
+        if let Err(error) = self.metadata.with_applied_image(check) {
             return reject(error.code());
         }
         if !requested.assignments.is_empty() {
@@ -342,9 +343,11 @@ impl ControlPlane {
             return out;
         }
         let command = match settings.is_empty() && partitions <= MAX_V1_PARTITIONS {
-            true => MetadataCommand::CreateTopic { host_count, partitions, replication, name },
+            true => {
+                MetadataCommand::CreateTopic { placement_host_count, partitions, replication, name }
+            }
             false => MetadataCommand::CreateTopicV2 {
-                host_count,
+                placement_host_count,
                 partitions,
                 replication,
                 settings,
@@ -410,7 +413,11 @@ fn create_error_message(code: i16, requested: &CreatableTopic, brokers: u64) -> 
 }
 
 /// Builds a topic's entry in a Metadata response.
-fn describe_topic(image: &MetadataImage, name: &str, topic: &TopicImage) -> MetadataResponseTopic {
+fn topic_metadata_entry(
+    image: &MetadataImage,
+    name: &str,
+    topic: &TopicImage,
+) -> MetadataResponseTopic {
     let partition = |(index, state): (usize, &Arc<PartitionState>)| {
         let error = if state.leader < 0 { ResponseError::LeaderNotAvailable.code() } else { 0 };
         let offline = state.replicas.iter().copied().filter(|replica| !image.is_alive(*replica));

@@ -14,7 +14,7 @@ host::events! {
             count: u64,
         } => Fine, "submits {}", format_count(count, "records");
         /// Submitted records are dropped unsent, because a shrunk plan omits their batch.
-        DroppedByShrinking = "records_omitted" {
+        OmittedByShrunkPlan = "records_omitted" {
             /// The number of records.
             count: u64,
         } => Fine, "the plan omits {}", format_count(count, "records");

@@ -103,7 +103,7 @@ coded! {
 
 impl GroupLogEntry {
     /// Whether the entry is within the size limit.
-    pub(crate) fn is_valid(&self) -> bool {
+    pub(crate) fn is_within_item_limit(&self) -> bool {
         let count = match self {
             GroupLogEntry::StartGeneration { metadata: roster, .. } => roster.members.0.len(),
             GroupLogEntry::StoreAssignments { assignments: parts, .. } => parts.0.len(),
@@ -126,38 +126,38 @@ impl GroupLogEntry {
 mod tests {
     use super::*;
 
-    fn label(text: &str) -> PrefixedString {
+    fn prefixed_string(text: &str) -> PrefixedString {
         text.into()
     }
 
     /// One entry of each kind, with the encoding that released versions wrote.
     fn golden_entries() -> Vec<(GroupLogEntry, &'static [u8])> {
-        let group = label("g");
-        let metadata = label("");
+        let group = prefixed_string("g");
+        let metadata = prefixed_string("");
         let seat = MemberMetadata {
-            id: label("m"),
-            instance_id: Some(label("i")),
+            id: prefixed_string("m"),
+            instance_id: Some(prefixed_string("i")),
             session_timeout_ms: 258,
             rebalance_timeout_ms: 1,
-            protocols: CountedList(vec![(label("p"), Bytes::from_static(b"xy"))]),
+            protocols: CountedList(vec![(prefixed_string("p"), Bytes::from_static(b"xy"))]),
             ..MemberMetadata::default()
         };
         let roster = GenerationMetadata {
             generation: 3,
-            protocol_type: label("c"),
-            protocol: label("p"),
-            leader: label("m"),
+            protocol_type: prefixed_string("c"),
+            protocol: prefixed_string("p"),
+            leader: prefixed_string("m"),
             members: CountedList(vec![seat.clone()]),
         };
         let offset = OffsetCommitRecord {
-            topic: label("t"),
+            topic: prefixed_string("t"),
             partition: 2,
             offset: 258,
             leader_epoch_plus_one: 0,
             metadata,
         };
         let offsets = CountedList(vec![offset]);
-        let committer = Some((label("m"), 3));
+        let committer = Some((prefixed_string("m"), 3));
         vec![
             (
                 GroupLogEntry::StartGeneration { group: group.clone(), metadata: roster },
@@ -168,7 +168,7 @@ mod tests {
                 GroupLogEntry::StoreAssignments {
                     group: group.clone(),
                     generation: 3,
-                    assignments: CountedList(vec![(label("m"), Bytes::from_static(b"z"))]),
+                    assignments: CountedList(vec![(prefixed_string("m"), Bytes::from_static(b"z"))]),
                 },
                 b"\x02\x01\0g\x03\0\0\0\x01\0\0\0\x01\0m\x01\0\0\0z",
             ),
@@ -181,14 +181,14 @@ mod tests {
                 GroupLogEntry::ReplaceMember {
                     group: group.clone(),
                     generation: 3,
-                    old_member_id: label("o"),
+                    old_member_id: prefixed_string("o"),
                     new_member: MemberMetadata { instance_id: None, protocols: CountedList::default(), ..seat },
                 },
                 b"\x04\x01\0g\x03\0\0\0\x01\0o\x01\0m\0\0\0\0\0\x02\x01\0\0\x01\0\0\0\0\0\0\0\0\0\0\0",
             ),
             (GroupLogEntry::DeleteGroup { group: group.clone() }, b"\x05\x01\0g"),
             (
-                GroupLogEntry::DeleteOffsets { group, partitions: CountedList(vec![(label("t"), 1)]) },
+                GroupLogEntry::DeleteOffsets { group, partitions: CountedList(vec![(prefixed_string("t"), 1)]) },
                 b"\x06\x01\0g\x01\0\0\0\x01\0t\x01\0\0\0",
             ),
             (GroupLogEntry::AgeEmptyGroups { elapsed_ms: 1, max_idle_ms: 2 }, b"\x07\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"),
@@ -200,7 +200,11 @@ mod tests {
         for (number, (entry, bytes)) in (1..).zip(golden_entries()) {
             assert_eq!(entry.encode(), bytes, "{entry:?}");
             assert_eq!(GroupLogEntry::decode(bytes), Some(entry.clone()));
-            assert!(entry.is_valid() && GroupLogEntry::is_known_kind(number) && bytes[0] == number);
+            assert!(
+                entry.is_within_item_limit()
+                    && GroupLogEntry::is_known_kind(number)
+                    && bytes[0] == number
+            );
             for len in 0..bytes.len() {
                 assert_eq!(GroupLogEntry::decode(&bytes[..len]), None, "{entry:?} {len}");
             }

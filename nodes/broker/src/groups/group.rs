@@ -137,7 +137,7 @@ impl ConsumerGroup {
 
     /// Returns the protocol type, the selected protocol, and each member with its metadata for that
     /// protocol.
-    pub(crate) fn describe(
+    pub(crate) fn protocol_and_members(
         &self,
     ) -> (&PrefixedString, &PrefixedString, Vec<(&MemberMetadata, Bytes)>) {
         let members =
@@ -261,7 +261,7 @@ impl ConsumerGroup {
         };
         for member in self.members.values_mut() {
             for ticket in
-                [member.sync_waiter.take(), member.join_log_waiter.take()].into_iter().flatten()
+                [member.sync_waiter.take(), member.join_commit_waiter.take()].into_iter().flatten()
             {
                 member.renew_session(now);
                 effects.respond(
@@ -304,7 +304,7 @@ impl ConsumerGroup {
         self.protocol = self.select_protocol();
         self.generation += 1;
         for member in self.members.values_mut() {
-            (member.join_log_waiter, member.has_sent_sync) = (member.join_waiter.take(), false);
+            (member.join_commit_waiter, member.has_sent_sync) = (member.join_waiter.take(), false);
             member.metadata.assignment = Bytes::new();
         }
         self.phase = RebalancePhase::LoggingGeneration;
@@ -352,7 +352,7 @@ impl ConsumerGroup {
             }
             GroupLogEntry::ReplaceMember { old_member_id, new_member: metadata, .. } => {
                 let member = self.members.get_mut(&metadata.id);
-                let ticket = member.and_then(|member| member.join_log_waiter.take());
+                let ticket = member.and_then(|member| member.join_commit_waiter.take());
                 if let GroupResponse::Joined(joined) = self.join_response(&metadata.id) {
                     // The rejoined member must not act as leader, because a stable group accepts no
                     // new assignments.
@@ -373,7 +373,7 @@ impl ConsumerGroup {
         for id in ids {
             let joined = self.join_response(&id);
             let Some(member) = self.members.get_mut(&id) else { continue };
-            if let Some(ticket) = member.join_log_waiter.take() {
+            if let Some(ticket) = member.join_commit_waiter.take() {
                 member.renew_session(now);
                 effects.respond(Some(ticket), joined);
             }
@@ -528,7 +528,7 @@ impl ConsumerGroup {
 
     fn drop_member(&mut self, id: &PrefixedString, effects: &mut GroupEffects) {
         let Some(member) = self.members.remove(id) else { return };
-        for ticket in [member.join_waiter, member.join_log_waiter, member.sync_waiter] {
+        for ticket in [member.join_waiter, member.join_commit_waiter, member.sync_waiter] {
             effects.respond(ticket, GroupResponse::Rejected(ResponseError::UnknownMemberId));
         }
     }
@@ -538,7 +538,7 @@ impl ConsumerGroup {
     pub(crate) fn cancel_waiter(&mut self, now: Mono, ticket: RequestTicket) {
         for member in self.members.values_mut() {
             for waiter in
-                [&mut member.join_waiter, &mut member.join_log_waiter, &mut member.sync_waiter]
+                [&mut member.join_waiter, &mut member.join_commit_waiter, &mut member.sync_waiter]
             {
                 if *waiter == Some(ticket) {
                     *waiter = None;
@@ -621,9 +621,9 @@ impl ConsumerGroup {
 
     /// Returns the tickets of all pending requests.
     pub(crate) fn pending_tickets(&self) -> impl Iterator<Item = RequestTicket> {
-        self.members
-            .values()
-            .flat_map(|m| m.join_waiter.into_iter().chain(m.join_log_waiter).chain(m.sync_waiter))
+        self.members.values().flat_map(|m| {
+            m.join_waiter.into_iter().chain(m.join_commit_waiter).chain(m.sync_waiter)
+        })
     }
 
     /// Extends every session by `span`, a period in which the coordinator could not receive

@@ -40,7 +40,7 @@ pub(crate) struct GroupCoordinator(Arc<GroupCoordinatorShared>);
 struct GroupCoordinatorShared {
     host: Host,
     thread: Thread,
-    control: ControlPlane,
+    control_plane: ControlPlane,
     state: Mutex<GroupCoordinatorState>,
     /// Wakes the timer task when a deadline may have moved earlier.
     timer_wakeup: Notify,
@@ -85,11 +85,11 @@ impl GroupCoordinator {
         let timer_wakeup = Notify::new();
         let thread = host.thread("control");
         let host = host.clone();
-        let control = control.clone();
+        let control_plane = control.clone();
         GroupCoordinator(Arc::new(GroupCoordinatorShared {
             host,
             thread,
-            control,
+            control_plane,
             state,
             timer_wakeup,
         }))
@@ -98,15 +98,15 @@ impl GroupCoordinator {
     /// Checks that this broker is the coordinator. On becoming the coordinator, waits for all
     /// earlier decisions and loads the groups from the store.
     async fn ensure_active(&self) -> Result<(), ResponseError> {
-        let GroupCoordinatorShared { control, state, .. } = &*self.0;
-        if !control.is_controller() {
+        let GroupCoordinatorShared { control_plane, state, .. } = &*self.0;
+        if !control_plane.is_controller() {
             state.lock().resign();
             return Err(ResponseError::NotCoordinator);
         }
         if !state.lock().is_active() {
-            control.read_barrier().await?;
+            control_plane.read_barrier().await?;
             let now = self.0.host.now();
-            let stored = control.group_store().with(|store| {
+            let stored = control_plane.group_store().with(|store| {
                 let groups = store.iter().filter(|(_, stored)| !stored.is_empty());
                 groups.map(|(name, stored)| (name.clone(), stored.clone())).collect::<Vec<_>>()
             });
@@ -144,9 +144,9 @@ impl GroupCoordinator {
         group: &PrefixedString,
         f: impl FnOnce(&mut GroupWaiters, &mut ConsumerGroup, Mono) -> (GroupEffects, T),
     ) -> T {
-        let GroupCoordinatorShared { host, thread, control, state, .. } = &*self.0;
+        let GroupCoordinatorShared { host, thread, control_plane, state, .. } = &*self.0;
         let now = host.now();
-        let stored = || control.group_store().with(|store| store.get(group).cloned());
+        let stored = || control_plane.group_store().with(|store| store.get(group).cloned());
         let (log, result, needs_timer_task) = {
             let mut coordinator = state.lock();
             let (log, result) =
@@ -185,7 +185,7 @@ impl GroupCoordinator {
     /// Appends a group's entry to the metadata log. If that fails, the in-memory group no longer
     /// matches the log and is discarded.
     async fn persist_entry(self, group: PrefixedString, entry: GroupLogEntry) {
-        if let Err(why) = self.0.control.append_group_entry(&entry).await {
+        if let Err(why) = self.0.control_plane.append_group_entry(&entry).await {
             return self.0.state.lock().evict_group(&group, why);
         }
         if let GroupLogEntry::StartGeneration { group, metadata } = &entry {
@@ -203,11 +203,11 @@ impl GroupCoordinator {
     /// The timer task. Handles expired deadlines for as long as this broker is the coordinator and
     /// has groups.
     async fn run_timers(self) {
-        let GroupCoordinatorShared { host, control, state, timer_wakeup, .. } = &*self.0;
+        let GroupCoordinatorShared { host, control_plane, state, timer_wakeup, .. } = &*self.0;
         let mut wake_at = host.now();
         loop {
             let now = host.now();
-            if !control.is_controller() {
+            if !control_plane.is_controller() {
                 state.lock().resign();
             }
             // If this task was stalled, no heartbeats could be received during the stall.
@@ -297,7 +297,7 @@ impl GroupCoordinator {
         offsets: Vec<OffsetCommitRecord>,
     ) -> Result<(), ResponseError> {
         self.ensure_active().await?;
-        let bugs = self.0.control.bugs();
+        let bugs = self.0.control_plane.bugs();
         let checked = self.with_group_no_effects(group, |live_group, now| {
             live_group.check_offset_commit(now, identity, generation)
         });
@@ -312,14 +312,14 @@ impl GroupCoordinator {
             offsets: CountedList(offsets),
         };
         if bugs.commit_before_log {
-            let control = self.0.control.clone();
+            let control = self.0.control_plane.clone();
             let append = async move {
                 let _ = control.append_group_entry(&entry).await;
             };
             drop(self.0.thread.spawn("group_log", append));
             return Ok(());
         }
-        self.0.control.append_group_entry(&entry).await
+        self.0.control_plane.append_group_entry(&entry).await
     }
 
     /// Returns a group's stored state, including every offset commit that was acknowledged before
@@ -328,11 +328,11 @@ impl GroupCoordinator {
         &self,
         group: &PrefixedString,
     ) -> Result<Option<StoredGroup>, ResponseError> {
-        if !self.0.control.bugs().offsets_read_anywhere {
+        if !self.0.control_plane.bugs().offsets_read_anywhere {
             self.ensure_active().await?;
-            self.0.control.read_barrier().await?;
+            self.0.control_plane.read_barrier().await?;
         }
-        Ok(self.0.control.group_store().with(|store| store.get(group).cloned()))
+        Ok(self.0.control_plane.group_store().with(|store| store.get(group).cloned()))
     }
 
     /// Describes a group, or returns `None` if it does not exist.
@@ -341,11 +341,11 @@ impl GroupCoordinator {
         group: &PrefixedString,
     ) -> Result<Option<GroupDescription>, ResponseError> {
         self.ensure_active().await?;
-        if self.0.control.group_store().with(|store| store.get(group).is_none()) {
+        if self.0.control_plane.group_store().with(|store| store.get(group).is_none()) {
             return Ok(None);
         }
         Ok(self.with_group_no_effects(group, |live_group, _| {
-            let (protocol_type, protocol, members) = live_group.describe();
+            let (protocol_type, protocol, members) = live_group.protocol_and_members();
             let members = members
                 .into_iter()
                 .map(|(metadata, protocol_metadata)| (metadata.clone(), protocol_metadata))
@@ -368,7 +368,7 @@ impl GroupCoordinator {
         self.ensure_active().await?;
         let protocol_type_of = |stored: &StoredGroup| stored.metadata.protocol_type.clone();
         let all: Vec<(PrefixedString, PrefixedString)> =
-            self.0.control.group_store().with(|store| {
+            self.0.control_plane.group_store().with(|store| {
                 store
                     .iter()
                     .map(|(group, stored)| (group.clone(), protocol_type_of(stored)))
@@ -405,7 +405,7 @@ impl GroupCoordinator {
             return Err(ResponseError::NonEmptyGroup);
         }
         self.0
-            .control
+            .control_plane
             .append_group_entry(&GroupLogEntry::DeleteGroup { group: group.clone() })
             .await?;
         self.0.state.lock().evict_group(group, ResponseError::GroupIdNotFound);
@@ -423,6 +423,6 @@ impl GroupCoordinator {
             group: group.clone(),
             partitions: CountedList(partitions),
         };
-        self.0.control.append_group_entry(&entry).await
+        self.0.control_plane.append_group_entry(&entry).await
     }
 }

@@ -52,33 +52,33 @@ impl StoredGroup {
     }
 
     /// Returns the fingerprint of the group's state, excluding its offsets.
-    fn fingerprint(&self, group: &PrefixedString) -> Fingerprint {
+    fn hash_and_size(&self, group: &PrefixedString) -> HashAndSize {
         let mut out = Vec::new();
         (group.clone(), self.has_assignments, self.idle_ms).encode_into(&mut out);
         self.metadata.encode_into(&mut out);
-        Fingerprint::of_bytes(&out)
+        HashAndSize::of_bytes(&out)
     }
 }
 
 /// The hash and encoded size, in bytes, of stored data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Fingerprint(u64, u64);
+struct HashAndSize(u64, u64);
 
-impl Fingerprint {
-    fn of_bytes(bytes: &[u8]) -> Fingerprint {
+impl HashAndSize {
+    fn of_bytes(bytes: &[u8]) -> HashAndSize {
         let half = |seed| u64::from(crc32c::crc32c_append(seed, bytes));
-        Fingerprint(half(1) << 32 | half(2 << 20), bytes.len() as u64)
+        HashAndSize(half(1) << 32 | half(2 << 20), bytes.len() as u64)
     }
 
     fn of_offset(
         group: &PrefixedString,
         (topic, partition): &(PrefixedString, u32),
         committed: &CommittedOffset,
-    ) -> Fingerprint {
+    ) -> HashAndSize {
         let mut out = Vec::new();
         group.encode_into(&mut out);
         to_offset_record((topic, *partition), committed).encode_into(&mut out);
-        Fingerprint::of_bytes(&out)
+        HashAndSize::of_bytes(&out)
     }
 }
 
@@ -100,7 +100,7 @@ fn to_offset_record(
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GroupStore {
     groups: BTreeMap<PrefixedString, StoredGroup>,
-    fingerprint: Fingerprint,
+    hash_and_size: HashAndSize,
 }
 
 impl GroupStore {
@@ -116,12 +116,12 @@ impl GroupStore {
 
     /// A hash that is equal for equal stores, and 0 for an empty store.
     pub(crate) fn hash(&self) -> u64 {
-        self.fingerprint.0
+        self.hash_and_size.0
     }
 
     /// The approximate size of the output of `encode`.
     pub(crate) fn approx_encoded_size(&self) -> u64 {
-        self.fingerprint.1
+        self.hash_and_size.1
     }
 
     /// Whether any group has no members.
@@ -129,8 +129,8 @@ impl GroupStore {
         self.groups.values().any(StoredGroup::is_empty)
     }
 
-    fn update_fingerprint(&mut self, fingerprint: Fingerprint, added: bool) {
-        let Fingerprint(hash, bytes) = &mut self.fingerprint;
+    fn update_hash_and_size(&mut self, fingerprint: HashAndSize, added: bool) {
+        let HashAndSize(hash, bytes) = &mut self.hash_and_size;
         if added {
             (*hash, *bytes) = (hash.wrapping_add(fingerprint.0), *bytes + fingerprint.1);
         } else {
@@ -140,14 +140,14 @@ impl GroupStore {
 
     /// Applies `change` to a group, creating the group if it does not exist.
     fn update_group(&mut self, group: &PrefixedString, change: impl FnOnce(&mut StoredGroup)) {
-        let previous = self.groups.get(group).map(|stored| stored.fingerprint(group));
+        let previous = self.groups.get(group).map(|stored| stored.hash_and_size(group));
         if let Some(fingerprint) = previous {
-            self.update_fingerprint(fingerprint, false);
+            self.update_hash_and_size(fingerprint, false);
         }
         let stored = self.groups.entry(group.clone()).or_default();
         change(stored);
-        let fingerprint = stored.fingerprint(group);
-        self.update_fingerprint(fingerprint, true);
+        let fingerprint = stored.hash_and_size(group);
+        self.update_hash_and_size(fingerprint, true);
     }
 
     fn set_offset(
@@ -158,17 +158,17 @@ impl GroupStore {
     ) {
         let new = committed
             .as_ref()
-            .map(|committed| Fingerprint::of_offset(group, &topic_partition, committed));
+            .map(|committed| HashAndSize::of_offset(group, &topic_partition, committed));
         let Some(stored) = self.groups.get_mut(group) else { return };
         let old = match committed {
             Some(committed) => stored.offsets.insert(topic_partition.clone(), committed),
             None => stored.offsets.remove(&topic_partition),
         };
         if let Some(old) = old {
-            self.update_fingerprint(Fingerprint::of_offset(group, &topic_partition, &old), false);
+            self.update_hash_and_size(HashAndSize::of_offset(group, &topic_partition, &old), false);
         }
         if let Some(new) = new {
-            self.update_fingerprint(new, true);
+            self.update_hash_and_size(new, true);
         }
     }
 
@@ -180,7 +180,7 @@ impl GroupStore {
             .into_iter()
             .for_each(|topic_partition| self.set_offset(group, topic_partition, None));
         if let Some(stored) = self.groups.remove(group) {
-            self.update_fingerprint(stored.fingerprint(group), false);
+            self.update_hash_and_size(stored.hash_and_size(group), false);
         }
     }
 
@@ -206,7 +206,7 @@ impl GroupStore {
         entry: &GroupLogEntry,
         bugs: InjectedBugs,
     ) -> Result<(), ResponseError> {
-        if !entry.is_valid() {
+        if !entry.is_within_item_limit() {
             return Err(ResponseError::InvalidRequest);
         }
         match entry {

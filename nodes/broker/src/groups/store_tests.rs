@@ -5,19 +5,20 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn label(text: &str) -> PrefixedString {
+fn prefixed_string(text: &str) -> PrefixedString {
     text.into()
 }
 
 fn generation_entry(group: &str, generation: i32, members: &[&str]) -> GroupLogEntry {
-    let member_list =
-        members.iter().map(|id| MemberMetadata { id: label(id), ..MemberMetadata::default() });
+    let member_list = members
+        .iter()
+        .map(|id| MemberMetadata { id: prefixed_string(id), ..MemberMetadata::default() });
     let metadata = GenerationMetadata {
         generation,
         members: CountedList(member_list.collect()),
         ..GenerationMetadata::default()
     };
-    GroupLogEntry::StartGeneration { group: label(group), metadata }
+    GroupLogEntry::StartGeneration { group: prefixed_string(group), metadata }
 }
 
 fn offset_commit_entry(
@@ -27,14 +28,14 @@ fn offset_commit_entry(
     offset: i64,
 ) -> GroupLogEntry {
     let offset = OffsetCommitRecord {
-        topic: label("t"),
+        topic: prefixed_string("t"),
         partition,
         offset,
         ..OffsetCommitRecord::default()
     };
-    let committer = by.map(|(member, generation)| (label(member), generation));
+    let committer = by.map(|(member, generation)| (prefixed_string(member), generation));
     GroupLogEntry::CommitOffsets {
-        group: label(group),
+        group: prefixed_string(group),
         committer,
         offsets: CountedList(vec![offset]),
     }
@@ -45,7 +46,7 @@ fn apply_entry(store: &mut GroupStore, entry: &GroupLogEntry) -> Result<(), Resp
 }
 
 fn committed_offset(store: &GroupStore, group: &str, partition: u32) -> Option<i64> {
-    Some(store.get(group)?.offsets.get(&(label("t"), partition))?.offset)
+    Some(store.get(group)?.offsets.get(&(prefixed_string("t"), partition))?.offset)
 }
 
 #[test]
@@ -76,7 +77,7 @@ fn only_members_of_the_current_generation_can_commit() {
     );
     assert_eq!(committed_offset(&store, "g", 0), Some(5));
     assert_eq!(
-        apply_entry(&mut store, &GroupLogEntry::DeleteGroup { group: label("g") }),
+        apply_entry(&mut store, &GroupLogEntry::DeleteGroup { group: prefixed_string("g") }),
         Err(ResponseError::NonEmptyGroup)
     );
     apply_entry(&mut store, &generation_entry("g", 3, &[])).unwrap();
@@ -86,7 +87,7 @@ fn only_members_of_the_current_generation_can_commit() {
         Some(3),
         "a non-member can rewind the offset of an empty group"
     );
-    apply_entry(&mut store, &GroupLogEntry::DeleteGroup { group: label("g") }).unwrap();
+    apply_entry(&mut store, &GroupLogEntry::DeleteGroup { group: prefixed_string("g") }).unwrap();
     assert_eq!(store, GroupStore::default());
 }
 
@@ -119,23 +120,29 @@ fn arb_group_entries() -> impl Strategy<Value = Vec<GroupLogEntry>> {
             |(group, by, partition, offset)| offset_commit_entry(group, by, partition, offset)
         ),
         (group(), 1..6i32, member()).prop_map(|(group, generation, id)| {
-            let assignments = CountedList(vec![(label(id), Bytes::from_static(b"part"))]);
-            GroupLogEntry::StoreAssignments { group: label(group), generation, assignments }
+            let assignments = CountedList(vec![(prefixed_string(id), Bytes::from_static(b"part"))]);
+            GroupLogEntry::StoreAssignments {
+                group: prefixed_string(group),
+                generation,
+                assignments,
+            }
         }),
         (group(), 1..6i32, member(), member()).prop_map(|(group, generation, from, to)| {
-            let new_member =
-                MemberMetadata { id: label(&format!("{to}2")), ..MemberMetadata::default() };
+            let new_member = MemberMetadata {
+                id: prefixed_string(&format!("{to}2")),
+                ..MemberMetadata::default()
+            };
             GroupLogEntry::ReplaceMember {
-                group: label(group),
+                group: prefixed_string(group),
                 generation,
-                old_member_id: label(from),
+                old_member_id: prefixed_string(from),
                 new_member,
             }
         }),
-        group().prop_map(|group| GroupLogEntry::DeleteGroup { group: label(group) }),
+        group().prop_map(|group| GroupLogEntry::DeleteGroup { group: prefixed_string(group) }),
         (group(), 0..3u32).prop_map(|(group, partition)| GroupLogEntry::DeleteOffsets {
-            group: label(group),
-            partitions: CountedList(vec![(label("t"), partition)]),
+            group: prefixed_string(group),
+            partitions: CountedList(vec![(prefixed_string("t"), partition)]),
         }),
         (0..50u64)
             .prop_map(|elapsed_ms| GroupLogEntry::AgeEmptyGroups { elapsed_ms, max_idle_ms: 100 }),

@@ -38,7 +38,7 @@ use super::state::LogState;
 use super::writer::LogWriter;
 use super::{LogNotification, LogShared};
 use crate::batch::RecordBatch;
-use crate::config::{BrokerSettings, WalCommit, WalProfile};
+use crate::config::{BrokerSettings, GroupCommitTrigger, WalProfile};
 use crate::event::BrokerEvent;
 
 /// The delay between attempts to write to a full disk.
@@ -85,7 +85,7 @@ impl GroupCommitLimits {
             Duration::ZERO => Duration::from_millis(wait),
             wait => wait,
         };
-        let window = settings.wal_commit == WalCommit::Window;
+        let window = settings.wal_commit == GroupCommitTrigger::Window;
         let flush_wait =
             (!settings.log_flush_interval.is_zero()).then_some(settings.log_flush_interval);
         GroupCommitLimits {
@@ -126,9 +126,9 @@ pub(crate) async fn run_commit_task(inner: Arc<LogShared>, mut writer: LogWriter
             inner.mark_failed(&error);
             break;
         }
-        inner.queue_drained.notify_waiters();
+        inner.queue_drain_notify.notify_waiters();
     }
-    inner.queue_drained.notify_waiters();
+    inner.queue_drain_notify.notify_waiters();
 }
 
 impl LogShared {
@@ -165,7 +165,7 @@ impl LogShared {
         let needs_marker = writer.needs_marker() && !self.injected_bugs.rests_unmarked;
         match self.next_commit_action() {
             CommitTaskAction::Exit if self.unsynced.lock().count > 0 => {
-                Some(self.fsync_deferred(writer).await)
+                Some(self.run_deferred_fsync(writer).await)
             }
             CommitTaskAction::Exit if needs_marker => Some(self.write_marker(writer).await),
             CommitTaskAction::Exit => None,
@@ -175,7 +175,7 @@ impl LogShared {
                 let left = self.time_until_fsync().unwrap_or_default();
                 match self.host.clock().timeout(left, self.commit_wakeup.notified()).await {
                     Some(()) => Some(Ok(())),
-                    None => Some(self.fsync_deferred(writer).await),
+                    None => Some(self.run_deferred_fsync(writer).await),
                 }
             }
             CommitTaskAction::Wait(None) if needs_marker => {
@@ -202,9 +202,9 @@ impl LogShared {
 
     /// Waits while the queue holds too many bytes. Returns early if the disk is full or the log has
     /// stopped, and the append then reports the error.
-    pub(super) async fn wait_for_capacity(&self) {
+    pub(super) async fn wait_for_queue_room(&self) {
         loop {
-            let drained = self.queue_drained.notified();
+            let drained = self.queue_drain_notify.notified();
             {
                 let state = self.lock_state();
                 let can_progress = !state.disk_full && state.append_error_kind().is_none();
@@ -248,7 +248,7 @@ impl LogShared {
         let guard = self.queue_lock.lock().await;
         let waiting = (self.lock_state().queued_batch_count as u64)
             .min(self.commit_limits.max_commit_batches);
-        self.thread.run(Work { kind: "queue_drain", bytes: waiting }, || ()).await;
+        self.thread.run_job(Work { kind: "queue_drain", bytes: waiting }, || ()).await;
         let batches = self.lock_state().dequeue_for_commit(
             self.commit_limits.max_commit_batches,
             self.commit_limits.max_commit_bytes,
@@ -292,7 +292,7 @@ impl LogShared {
     }
 
     /// Performs a deferred fsync.
-    async fn fsync_deferred(&self, writer: &mut LogWriter) -> io::Result<()> {
+    async fn run_deferred_fsync(&self, writer: &mut LogWriter) -> io::Result<()> {
         self.fsync(writer, 0).await
     }
 
@@ -372,7 +372,7 @@ impl LogShared {
             if !std::mem::replace(&mut state.disk_full, true) {
                 self.host.emit(BrokerEvent::LogFull { place: self.partition_id.clone() });
             }
-            self.queue_drained.notify_waiters();
+            self.queue_drain_notify.notify_waiters();
             if state.closed || state.pending_truncation.is_some() {
                 state.requeue(rest);
                 return false;
@@ -392,7 +392,7 @@ impl LogShared {
                 let (_, producers) =
                     state.pending_rolls.front().expect("a segment roll is pending");
                 let epochs = state.epochs.starting_in_range(active.base_offset, active.end_offset);
-                (active.base_offset, active.encode(epochs, producers))
+                (active.base_offset, active.encode_index(epochs, producers))
             };
             writer.close_segment(from, index).await?;
         }

@@ -107,8 +107,8 @@ fn profiles_bound_the_queue_and_the_commit() {
         [format_fsync_event(500, 500), format_fsync_event(600, 100)]
     );
     append_small_batches(&fixture, 1);
-    assert_eq!(machine.cpu_work("queue_drain"), (2, 600));
-    assert_eq!(machine.cpu_work("queue_hold").0, 602);
+    assert_eq!(machine.cpu_work_count_and_bytes("queue_drain"), (2, 600));
+    assert_eq!(machine.cpu_work_count_and_bytes("queue_hold").0, 602);
 }
 
 #[test]
@@ -131,7 +131,11 @@ fn locked_queue_blocks_or_rejects_an_append() {
             assert_eq!(poll_once(first).unwrap().unwrap().first, 0);
         }
         append_small_batches(&fixture, 1);
-        assert_eq!(machine.cpu_work("log_line").0, line, "one line is logged under the queue lock");
+        assert_eq!(
+            machine.cpu_work_count_and_bytes("log_line").0,
+            line,
+            "one line is logged under the queue lock"
+        );
     }
 }
 

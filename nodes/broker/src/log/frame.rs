@@ -50,11 +50,11 @@ pub(crate) struct DurabilityMarker {
     pub(crate) durable_bytes: u64,
     /// The checksum of the batch stamps (offset and leader epoch) since the previous marker or the
     /// segment header.
-    pub(crate) stamp_crc: u32,
+    pub(crate) batch_headers_crc: u32,
 }
 
 /// Extends the running stamp checksum with a batch's base offset, leader epoch and CRC.
-pub(crate) fn extend_stamp_crc(sum: u32, batch: &RecordBatch) -> u32 {
+pub(crate) fn extend_batch_headers_crc(sum: u32, batch: &RecordBatch) -> u32 {
     let header = batch.header();
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&header.base_offset.to_be_bytes());
@@ -66,7 +66,7 @@ pub(crate) fn extend_stamp_crc(sum: u32, batch: &RecordBatch) -> u32 {
 struct SegmentFrameFields {
     next_offset: i64,
     kind: u8,
-    stamp_or_partition_crc: u32,
+    headers_or_partition_crc: u32,
     durable_bytes_or_salt: u64,
     marker_position: u64,
 }
@@ -76,7 +76,7 @@ fn encode_frame(salt: u32, fields: &SegmentFrameFields) -> [u8; SEGMENT_FRAME_LE
     out[..8].copy_from_slice(&fields.next_offset.to_be_bytes());
     out[8..12].copy_from_slice(&(SEGMENT_FRAME_LEN as u32 - 12).to_be_bytes());
     (out[16], out[17]) = (SEGMENT_FRAME_MAGIC, fields.kind);
-    out[20..24].copy_from_slice(&fields.stamp_or_partition_crc.to_be_bytes());
+    out[20..24].copy_from_slice(&fields.headers_or_partition_crc.to_be_bytes());
     out[24..32].copy_from_slice(&fields.durable_bytes_or_salt.to_be_bytes());
     out[32..40].copy_from_slice(&fields.marker_position.to_be_bytes());
     let crc = frame_checksum(salt, &out);
@@ -98,7 +98,7 @@ fn decode_frame(salt: u32, bytes: &[u8]) -> Option<SegmentFrameFields> {
     Some(SegmentFrameFields {
         next_offset: i64::from_be_bytes(array_at(frame, 0)),
         kind: frame[17],
-        stamp_or_partition_crc: u32::from_be_bytes(array_at(frame, 20)),
+        headers_or_partition_crc: u32::from_be_bytes(array_at(frame, 20)),
         durable_bytes_or_salt: u64::from_be_bytes(array_at(frame, 24)),
         marker_position: u64::from_be_bytes(array_at(frame, 32)),
     })
@@ -120,7 +120,7 @@ impl SegmentHeader {
             &SegmentFrameFields {
                 next_offset: self.base_offset,
                 kind: FRAME_KIND_HEADER,
-                stamp_or_partition_crc: self.partition_crc,
+                headers_or_partition_crc: self.partition_crc,
                 durable_bytes_or_salt,
                 marker_position: 0,
             },
@@ -133,7 +133,7 @@ impl SegmentHeader {
         Some(SegmentHeader {
             base_offset: fields.next_offset,
             salt: u32::try_from(fields.durable_bytes_or_salt).ok()?,
-            partition_crc: fields.stamp_or_partition_crc,
+            partition_crc: fields.headers_or_partition_crc,
         })
     }
 }
@@ -142,13 +142,13 @@ impl DurabilityMarker {
     /// Encodes the marker for a segment with the given salt.
     pub(crate) fn encode(&self, salt: u32) -> [u8; SEGMENT_FRAME_LEN] {
         let next_offset = self.next_offset;
-        let stamp_or_partition_crc = self.stamp_crc;
+        let headers_or_partition_crc = self.batch_headers_crc;
         encode_frame(
             salt,
             &SegmentFrameFields {
                 next_offset,
                 kind: FRAME_KIND_MARKER,
-                stamp_or_partition_crc,
+                headers_or_partition_crc,
                 durable_bytes_or_salt: self.durable_bytes,
                 marker_position: self.file_position,
             },
@@ -163,7 +163,7 @@ impl DurabilityMarker {
             next_offset: fields.next_offset,
             file_position: at,
             durable_bytes: fields.durable_bytes_or_salt,
-            stamp_crc: fields.stamp_or_partition_crc,
+            batch_headers_crc: fields.headers_or_partition_crc,
         })
     }
 }
@@ -181,7 +181,7 @@ mod tests {
         ) {
             let head = SegmentHeader { base_offset: next_offset, salt, partition_crc: stamps };
             prop_assert_eq!(SegmentHeader::decode(&head.encode()), Some(head));
-            let mark = DurabilityMarker { next_offset, file_position: at, durable_bytes, stamp_crc: stamps };
+            let mark = DurabilityMarker { next_offset, file_position: at, durable_bytes, batch_headers_crc: stamps };
             let bytes = mark.encode(salt);
             prop_assert_eq!(DurabilityMarker::decode(salt, at, &bytes), Some(mark));
             prop_assert_eq!(DurabilityMarker::decode(salt ^ 1, at, &bytes), None);
@@ -192,7 +192,7 @@ mod tests {
             prop_assert_eq!(DurabilityMarker::decode(salt, at, &corrupted), None);
             prop_assert_eq!(DurabilityMarker::decode(salt, at, &bytes[..SEGMENT_FRAME_LEN - 1]), None);
             prop_assert!(![&head.encode()[..], &bytes, &corrupted].iter().any(|b| is_unknown_frame_kind(salt, b)));
-            let unknown_kind = encode_frame(salt, &SegmentFrameFields { next_offset, kind: 3, stamp_or_partition_crc: stamps, durable_bytes_or_salt: 0, marker_position: at });
+            let unknown_kind = encode_frame(salt, &SegmentFrameFields { next_offset, kind: 3, headers_or_partition_crc: stamps, durable_bytes_or_salt: 0, marker_position: at });
             prop_assert!(is_unknown_frame_kind(salt, &unknown_kind) && !is_unknown_frame_kind(salt ^ 1, &unknown_kind));
         }
     }

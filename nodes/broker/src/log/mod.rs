@@ -137,7 +137,7 @@ struct LogShared {
     unsynced: Mutex<UnsyncedRecords>,
     /// The number of bytes between entries of a segment's index.
     index_interval_bytes: u64,
-    batch_limits: SizeLimits,
+    batch_size_limits: SizeLimits,
     rejects_if_queue_locked: bool,
     injected_bugs: InjectedBugs,
     /// The queue lock. It guards no data and only models the time for which it is held.
@@ -145,9 +145,9 @@ struct LogShared {
     /// Wakes the commit task when it has work.
     commit_wakeup: Notify,
     /// Notified when the queue shrinks or can no longer make progress.
-    queue_drained: Notify,
+    queue_drain_notify: Notify,
     /// Held while deleting or truncating segments.
-    segments_lock: tokio::sync::Mutex<()>,
+    segment_removal_lock: tokio::sync::Mutex<()>,
     state: Mutex<LogState>,
     commit_task: Mutex<Option<Task>>,
 }
@@ -199,13 +199,13 @@ impl LogShared {
             commit_limits: GroupCommitLimits::from_settings(settings),
             unsynced: Mutex::default(),
             index_interval_bytes: settings.index_interval.0,
-            batch_limits: SizeLimits::from_settings(settings),
+            batch_size_limits: SizeLimits::from_settings(settings),
             rejects_if_queue_locked: settings.backpressure == Backpressure::TryLock,
             injected_bugs,
             queue_lock: tokio::sync::Mutex::new(()),
             commit_wakeup: Notify::new(),
-            queue_drained: Notify::new(),
-            segments_lock: tokio::sync::Mutex::new(()),
+            queue_drain_notify: Notify::new(),
+            segment_removal_lock: tokio::sync::Mutex::new(()),
             state: Mutex::new(state),
             commit_task: Mutex::new(None),
         };
@@ -224,10 +224,11 @@ impl LogShared {
 
     /// Charges the CPU time spent holding the queue lock.
     async fn charge_queue_lock_cpu(&self, thread: &Thread, bytes: u64) {
-        thread.run(Work { kind: "queue_hold", bytes }, || ()).await;
+        thread.run_job(Work { kind: "queue_hold", bytes }, || ()).await;
         let end = self.lock_state().end_offset;
-        if let Some(line) = self.hot_path_logger.log_under_lock(&self.partition_id, end, bytes) {
-            thread.run(line, || ()).await;
+        if let Some(line) = self.hot_path_logger.log_line_uncharged(&self.partition_id, end, bytes)
+        {
+            thread.run_job(line, || ()).await;
         }
     }
 
@@ -236,7 +237,7 @@ impl LogShared {
         let clock = self.host.clock();
         state.enqueue_batch(batch, || clock.now());
         if leads || !self.injected_bugs.producers_not_rebuilt {
-            state.producers.record_batch(batch);
+            state.producers.track_appended_batch(batch);
         }
         let header = batch.header();
         self.host.emit(BrokerEvent::Appended {
@@ -399,7 +400,7 @@ impl PartitionLog {
 
     /// Waits until the queue can accept more bytes.
     pub(crate) async fn wait_for_capacity(&self) {
-        self.inner.wait_for_capacity().await;
+        self.inner.wait_for_queue_room().await;
     }
 
     /// Appends a producer's batch as the leader for `epoch`. Returns once the batch has offsets and
@@ -527,7 +528,7 @@ impl PartitionLog {
         if let Some(task) = task {
             task.join().await;
         }
-        drop(self.inner.segments_lock.lock().await);
+        drop(self.inner.segment_removal_lock.lock().await);
     }
 }
 

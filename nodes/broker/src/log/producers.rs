@@ -133,7 +133,7 @@ impl ProducerTable {
     }
 
     /// Records a batch that was appended to the log.
-    pub(crate) fn record_batch(&mut self, batch: &RecordBatch) {
+    pub(crate) fn track_appended_batch(&mut self, batch: &RecordBatch) {
         let header = batch.header();
         if header.producer_id < 0 {
             return;
@@ -190,7 +190,7 @@ impl ProducerTable {
     }
 
     /// Replaces the table with one decoded from the front of `from`, as written by `encode`.
-    pub(crate) fn decode(&mut self, from: &mut &[u8]) -> Option<()> {
+    pub(crate) fn decode_in_place(&mut self, from: &mut &[u8]) -> Option<()> {
         (self.by_id, self.by_last_offset) = (BTreeMap::new(), BTreeMap::new());
         let count = u32::from_be_bytes(take_array(from)?);
         for _ in 0..count {

@@ -20,7 +20,7 @@ fn check_and_record(
     let admitted = producers.check_sequence(batch.header());
     if admitted == Ok(New) {
         let batch = batch.with_offset_and_epoch(*end, 0);
-        producers.record_batch(&batch);
+        producers.track_appended_batch(&batch);
         *end = batch.last_offset() + 1;
     }
     admitted
@@ -78,7 +78,7 @@ fn sequence_numbers_wrap() {
     let mut producers = ProducerTable::new(10, InjectedBugs::default());
     let mut end = 0;
     let last = idempotent_batch(1, 0, i32::MAX - 1, 2).with_offset_and_epoch(0, 0);
-    producers.record_batch(&last);
+    producers.track_appended_batch(&last);
     end += 2;
     assert_eq!(check_and_record(&mut producers, &mut end, &idempotent_batch(1, 0, 0, 1)), Ok(New));
     assert_eq!(
@@ -141,14 +141,14 @@ proptest! {
             prop_assert_eq!(producers.by_id.len(), producers.by_last_offset.len());
             let mut again = ProducerTable::new(2, InjectedBugs::default());
             let bytes = producers.encode();
-            prop_assert!(again.decode(&mut &bytes[..]).is_some());
+            prop_assert!(again.decode_in_place(&mut &bytes[..]).is_some());
             prop_assert_eq!(&again, &producers);
-            prop_assert!(again.decode(&mut &bytes[..bytes.len() - 1]).is_none());
+            prop_assert!(again.decode_in_place(&mut &bytes[..bytes.len() - 1]).is_none());
         }
     }
 
     #[test]
     fn decoding_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..90)) {
-        let _ = ProducerTable::new(2, InjectedBugs::default()).decode(&mut &bytes[..]);
+        let _ = ProducerTable::new(2, InjectedBugs::default()).decode_in_place(&mut &bytes[..]);
     }
 }

@@ -8,7 +8,9 @@ use std::io;
 
 use host::{File, OpenMode};
 
-use super::recover::{corrupt_segment_error, stamp_mismatch_error, unknown_frame_error};
+use super::recover::{
+    corrupt_segment_error, headers_crc_mismatch_error, unknown_frame_format_error,
+};
 use super::scan::{SegmentScanItem, SegmentScanner};
 use super::segment::{Segment, index_path, segment_path};
 use super::writer::remove_if_exists;
@@ -93,10 +95,18 @@ impl LogShared {
             match scan.next_item().await? {
                 SegmentScanItem::Invalid(why) => return bad(at, why),
                 SegmentScanItem::UnknownFormat => {
-                    return Err(unknown_frame_error(&self.partition_id, position.base_offset, at));
+                    return Err(unknown_frame_format_error(
+                        &self.partition_id,
+                        position.base_offset,
+                        at,
+                    ));
                 }
-                SegmentScanItem::StampMismatch => {
-                    return Err(stamp_mismatch_error(&self.partition_id, position.base_offset, at));
+                SegmentScanItem::HeadersCrcMismatch => {
+                    return Err(headers_crc_mismatch_error(
+                        &self.partition_id,
+                        position.base_offset,
+                        at,
+                    ));
                 }
                 SegmentScanItem::End => break,
                 SegmentScanItem::Marker(_) => {}
@@ -215,7 +225,7 @@ impl PartitionLog {
             let state = self.inner.lock_state();
             let segment = state.segments.iter().find(|segment| segment.max_timestamp >= ms);
             let from =
-                segment.map_or(state.written_offset, |segment| segment.scan_start_for_time(ms));
+                segment.map_or(state.written_offset, |segment| segment.scan_offset_for_time(ms));
             (state.start_offset, from.max(state.start_offset))
         };
         loop {
@@ -225,7 +235,8 @@ impl PartitionLog {
             from = last.last_offset() + 1;
             if let Some(batch) = batches.iter().find(|batch| batch.header().max_timestamp >= ms) {
                 // A search decompresses only one batch.
-                let (time, offset) = find_record_by_timestamp(batch, &self.inner.batch_limits, ms);
+                let (time, offset) =
+                    find_record_by_timestamp(batch, &self.inner.batch_size_limits, ms);
                 return Ok(Some((time, offset.max(start))));
             }
         }

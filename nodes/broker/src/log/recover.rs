@@ -46,7 +46,7 @@ pub(crate) struct RecoveredLog {
 pub(crate) struct ReplayedSegment {
     pub(crate) segment: Segment,
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
-    pub(crate) stamp_crc: u32,
+    pub(crate) batch_headers_crc: u32,
     /// The number of bytes known to be durable.
     durable_bytes: u64,
     /// The reason that the rest of the file is invalid, if replay stopped at invalid data.
@@ -65,13 +65,13 @@ pub(crate) fn corrupt_segment_error(
 }
 
 /// Builds the error for an intact frame that this version cannot interpret.
-pub(crate) fn unknown_frame_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
+pub(crate) fn unknown_frame_format_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
     unknown_format_error(format!("what is at byte {at} of {}", segment_path(place, base)))
 }
 
 /// Builds the error for a marker whose checksum does not match the preceding batches' offsets and
 /// epochs.
-pub(crate) fn stamp_mismatch_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
+pub(crate) fn headers_crc_mismatch_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
     corrupt_segment_error(
         place,
         base,
@@ -96,7 +96,7 @@ impl LogReplay {
         self.uncharged_bytes += bytes;
         if self.uncharged_bytes >= threshold {
             let bytes = std::mem::take(&mut self.uncharged_bytes);
-            thread.run(Work { kind: "log_recover", bytes }, || ()).await;
+            thread.run_job(Work { kind: "log_recover", bytes }, || ()).await;
         }
     }
 
@@ -123,14 +123,14 @@ impl LogReplay {
                     break;
                 }
                 SegmentScanItem::UnknownFormat => {
-                    return Err(unknown_frame_error(
+                    return Err(unknown_frame_format_error(
                         &self.partition_id,
                         segment.base_offset,
                         before,
                     ));
                 }
-                SegmentScanItem::StampMismatch => {
-                    return Err(stamp_mismatch_error(
+                SegmentScanItem::HeadersCrcMismatch => {
+                    return Err(headers_crc_mismatch_error(
                         &self.partition_id,
                         segment.base_offset,
                         before,
@@ -154,16 +154,21 @@ impl LogReplay {
                         bad = Some("a batch is of an earlier epoch");
                         break;
                     }
-                    self.producers.record_batch(&batch);
+                    self.producers.track_appended_batch(&batch);
                     segment.add_batch(&batch);
                     self.batches_read += 1;
                 }
             }
-            stamps = scan.stamp_crc();
+            stamps = scan.batch_headers_crc();
             self.charge_cpu(thread, scan.position() - before, READ_CHUNK_BYTES).await;
         }
         self.charge_cpu(thread, 0, 1).await;
-        Ok(ReplayedSegment { segment, stamp_crc: stamps, durable_bytes, invalid_tail_reason: bad })
+        Ok(ReplayedSegment {
+            segment,
+            batch_headers_crc: stamps,
+            durable_bytes,
+            invalid_tail_reason: bad,
+        })
     }
 }
 
@@ -177,7 +182,7 @@ pub(crate) async fn open_segment(
     let len = file.len().await?;
     let head = file.read_at(0, SEGMENT_FRAME_LEN as u64).await?.to_bytes();
     if is_unknown_frame_kind(0, &head) {
-        return Err(unknown_frame_error(place, base, 0));
+        return Err(unknown_frame_format_error(place, base, 0));
     }
     let Some(head) = SegmentHeader::decode(&head) else {
         return Err(corrupt_segment_error(place, base, 0, "its head cannot be read"));
@@ -236,7 +241,7 @@ async fn load_from_index(
     let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
     let mut epochs = replay.epochs.clone();
     let mut producers = replay.producers.clone();
-    let found = Segment::decode(&bytes, &mut epochs, &mut producers)
+    let found = Segment::decode_index(&bytes, &mut epochs, &mut producers)
         .filter(|s| (s.base_offset, s.file_len, s.salt) == (head.base_offset, len, head.salt));
     if found.is_some() {
         (replay.epochs, replay.producers) = (epochs, producers);
@@ -262,7 +267,7 @@ pub(crate) async fn load_closed_segment(
     if let Some(why) = bad {
         return Err(corrupt_segment_error(place, base, segment.file_len, why));
     }
-    let index = segment.encode(
+    let index = segment.encode_index(
         replay.epochs.starting_in_range(base, segment.end_offset),
         &replay.producers.encode(),
     );
@@ -350,8 +355,12 @@ pub(crate) async fn recover_log(
     let all = (len, i64::MAX);
     let replayed =
         replay.replay_segment(thread, file.clone(), head, all, marker_interval_bytes).await?;
-    let ReplayedSegment { segment, stamp_crc: stamps, durable_bytes, invalid_tail_reason: bad } =
-        replayed;
+    let ReplayedSegment {
+        segment,
+        batch_headers_crc: stamps,
+        durable_bytes,
+        invalid_tail_reason: bad,
+    } = replayed;
     if let Some(why) = bad {
         let at = segment.file_len;
         if durable_bytes > at || is_confirmed_durable(&file, salt, at, len).await? {
@@ -373,7 +382,7 @@ pub(crate) async fn recover_log(
         file_len: end,
         durable_bytes: end,
         marker_confirmed_bytes,
-        stamp_crc: stamps,
+        batch_headers_crc: stamps,
     });
     let start_checkpoint = start.clamp_and_save(segment.end_offset, disk, place).await?;
     segments.push(segment);

@@ -13,7 +13,7 @@ use test_machine::{TestMachine, poll_once};
 
 /// Writes several commits to one segment. Returns the host, the segment's file name and the
 /// batches.
-fn write_sample_commits(config: &BrokerSettings) -> (TestMachine, String, Vec<RecordBatch>) {
+fn write_sample_segment(config: &BrokerSettings) -> (TestMachine, String, Vec<RecordBatch>) {
     let (machine, mut fixture) = open_empty_log(config);
     for i in 0..4 {
         for j in 0..2 {
@@ -35,7 +35,7 @@ proptest! {
     fn garbage_after_a_valid_prefix_is_rejected_or_truncated(
         cut in 0usize..1100, tail in prop::collection::vec(any::<u8>(), 0..400), copied in 0usize..1100,
     ) {
-        let (machine, name, all) = write_sample_commits(&large_segment_settings());
+        let (machine, name, all) = write_sample_segment(&large_segment_settings());
         let file = machine.files()[&name].clone();
         let mut bytes = file[..cut.min(file.len())].to_vec();
         bytes.extend_from_slice(&tail);
@@ -68,7 +68,7 @@ fn flip_bits(machine: &TestMachine, name: &str, at: usize, bits: u8) -> (TestMac
 
 #[test]
 fn torn_tail_is_truncated_at_any_position() {
-    let (machine, name, all) = write_sample_commits(&large_segment_settings());
+    let (machine, name, all) = write_sample_segment(&large_segment_settings());
     let file = machine.files()[&name].clone();
     // The start of the last commit, which no marker confirms as durable.
     let last = file.len() - 48 - all[6..].iter().map(|b| b.len() as usize).sum::<usize>();
@@ -100,7 +100,7 @@ fn torn_tail_is_truncated_at_any_position() {
 
 #[test]
 fn unknown_frame_kind_is_reported_and_left_unchanged() {
-    let (machine, name, all) = write_sample_commits(&large_segment_settings());
+    let (machine, name, all) = write_sample_segment(&large_segment_settings());
     let file = machine.files()[&name].clone();
     let salt = frame::SegmentHeader::decode(&file).unwrap().salt;
     // A marker precedes each commit. No later marker confirms the last one.
@@ -125,7 +125,7 @@ fn unknown_frame_kind_is_reported_and_left_unchanged() {
 
 #[test]
 fn flipped_bits_in_confirmed_data_are_detected() {
-    let (machine, name, all) = write_sample_commits(&large_segment_settings());
+    let (machine, name, all) = write_sample_segment(&large_segment_settings());
     let file = machine.files()[&name].clone();
     let sealed = file.len() - 48 - all[6].len() as usize - all[7].len() as usize;
     let mut rejected = 0;
@@ -329,7 +329,7 @@ fn client_payload_cannot_forge_a_marker() {
                 next_offset: 5,
                 file_position: at + 48 + 61 + 8 + 48 * i,
                 durable_bytes: at + 100,
-                stamp_crc: 0,
+                batch_headers_crc: 0,
             };
             value.extend_from_slice(&mark.encode(salt));
         }
@@ -368,12 +368,12 @@ fn only_the_last_segment_is_scanned_and_charged() {
             60 - last.base_offset
         )
     );
-    assert_eq!(again.cpu_work("log_recover"), (1, last.file_len - 48));
+    assert_eq!(again.cpu_work_count_and_bytes("log_recover"), (1, last.file_len - 48));
 }
 
 #[test]
 fn recovery_overwrites_no_durable_byte() {
-    let (machine, name, all) = write_sample_commits(&large_segment_settings());
+    let (machine, name, all) = write_sample_segment(&large_segment_settings());
     let machine = machine.after_crash(true);
     let before = machine.files()[&name].clone();
     assert_eq!(

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use host::File;
 
 use super::frame::{
-    DurabilityMarker, LEN_THROUGH_MAGIC, SEGMENT_FRAME_LEN, SEGMENT_FRAME_MAGIC, extend_stamp_crc,
-    is_unknown_frame_kind,
+    DurabilityMarker, LEN_THROUGH_MAGIC, SEGMENT_FRAME_LEN, SEGMENT_FRAME_MAGIC,
+    extend_batch_headers_crc, is_unknown_frame_kind,
 };
 use crate::batch::{self, RecordBatch};
 
@@ -31,7 +31,7 @@ pub(crate) enum SegmentScanItem {
     UnknownFormat,
     /// A marker whose stamp checksum does not match the preceding valid batches. A torn write
     /// cannot cause this.
-    StampMismatch,
+    HeadersCrcMismatch,
 }
 
 /// A sequential reader of a segment file.
@@ -47,7 +47,7 @@ pub(crate) struct SegmentScanner {
     buffer: Bytes,
     /// The stamp checksum since the last marker, or `None` if the scan did not see all of those
     /// batches.
-    stamp_crc: Option<u32>,
+    batch_headers_crc: Option<u32>,
 }
 
 /// Returns the total length of the batch at the start of `bytes`.
@@ -67,7 +67,7 @@ impl SegmentScanner {
             end_position: to,
             chunk_bytes: READ_CHUNK_BYTES,
             buffer: Bytes::new(),
-            stamp_crc: stamps,
+            batch_headers_crc: stamps,
         }
     }
 
@@ -85,8 +85,8 @@ impl SegmentScanner {
     }
 
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
-    pub(crate) fn stamp_crc(&self) -> u32 {
-        self.stamp_crc.unwrap_or(0)
+    pub(crate) fn batch_headers_crc(&self) -> u32 {
+        self.batch_headers_crc.unwrap_or(0)
     }
 
     /// Returns the length of the next batch, if its prefix is already buffered.
@@ -134,11 +134,13 @@ impl SegmentScanner {
                     SegmentScanItem::UnknownFormat
                 }
                 None => SegmentScanItem::Invalid("a mark's checksum is wrong"),
-                Some(mark) if self.stamp_crc.is_some_and(|sum| sum != mark.stamp_crc) => {
-                    SegmentScanItem::StampMismatch
+                Some(mark)
+                    if self.batch_headers_crc.is_some_and(|sum| sum != mark.batch_headers_crc) =>
+                {
+                    SegmentScanItem::HeadersCrcMismatch
                 }
                 Some(mark) => {
-                    self.stamp_crc = Some(0);
+                    self.batch_headers_crc = Some(0);
                     self.advance(SEGMENT_FRAME_LEN as u64);
                     SegmentScanItem::Marker(mark)
                 }
@@ -150,7 +152,8 @@ impl SegmentScanner {
         }
         Ok(match batch::parse_first_batch(&self.buffer, usize::MAX) {
             Ok(Some(batch)) => {
-                self.stamp_crc = self.stamp_crc.map(|sum| extend_stamp_crc(sum, &batch));
+                self.batch_headers_crc =
+                    self.batch_headers_crc.map(|sum| extend_batch_headers_crc(sum, &batch));
                 self.advance(length);
                 SegmentScanItem::Batch(batch)
             }

@@ -109,7 +109,7 @@ impl Segment {
 
     /// Returns the offset from which to search for the first record with a timestamp of at least
     /// `ms`.
-    pub(crate) fn scan_start_for_time(&self, ms: i64) -> i64 {
+    pub(crate) fn scan_offset_for_time(&self, ms: i64) -> i64 {
         let after = self.index_entries.partition_point(|entry| entry.max_timestamp < ms);
         after.checked_sub(1).map_or(self.base_offset, |i| self.index_entries[i].offset)
     }
@@ -129,7 +129,7 @@ impl Segment {
 
     /// Encodes the index file: a checksum of the rest, salt, offsets, length, largest timestamp,
     /// entries, epochs and producers.
-    pub(crate) fn encode(&self, epochs: &[(i32, i64)], producers: &[u8]) -> Vec<u8> {
+    pub(crate) fn encode_index(&self, epochs: &[(i32, i64)], producers: &[u8]) -> Vec<u8> {
         let mut out = vec![0; 4];
         out.extend_from_slice(&self.salt.to_be_bytes());
         out.extend_from_slice(&self.base_offset.to_be_bytes());
@@ -155,7 +155,7 @@ impl Segment {
 
     /// Decodes an index file and applies it to `epochs` and `producers`. Returns `None`, and
     /// applies nothing, if the file is truncated or corrupt.
-    pub(crate) fn decode(
+    pub(crate) fn decode_index(
         bytes: &[u8],
         epochs: &mut LeaderEpochCache,
         producers: &mut ProducerTable,
@@ -196,7 +196,7 @@ impl Segment {
                 return None;
             }
         }
-        producers.decode(&mut from)?;
+        producers.decode_in_place(&mut from)?;
         *epochs = known;
         from.is_empty().then_some(segment)
     }

@@ -105,7 +105,7 @@ impl LogStartCheckpoint {
         mut producers: ProducerTable,
     ) -> io::Result<LogReplay> {
         let known = &mut &self.encoded_producers[..];
-        if !known.is_empty() && producers.decode(known).is_none() {
+        if !known.is_empty() && producers.decode_in_place(known).is_none() {
             return Err(corrupt_start_file_error(place));
         }
         producers.may_be_incomplete = self.producers_incomplete;
@@ -196,7 +196,7 @@ impl LogShared {
     /// Advances the log start offset to `first`, but not beyond the durable offset, and deletes the
     /// earlier segments.
     pub(super) async fn advance_start_offset(&self, first: i64) -> io::Result<()> {
-        let _guard = self.segments_lock.lock().await;
+        let _guard = self.segment_removal_lock.lock().await;
         let (first, base, obsolete) = {
             let state = self.lock_state();
             let first = first.min(state.durable_offset).max(state.start_offset);
@@ -247,7 +247,7 @@ impl LogShared {
 
     /// Deletes all records and restarts the log at `base`. Runs on the commit task.
     pub(super) async fn reset_to(&self, writer: &mut LogWriter, base: i64) -> io::Result<()> {
-        let _guard = self.segments_lock.lock().await;
+        let _guard = self.segment_removal_lock.lock().await;
         let obsolete: Vec<i64> = {
             let mut state = self.lock_state();
             assert!(

@@ -20,7 +20,7 @@ use test_machine::{PowerLoss, TestMachine, poll_once};
 enum LogStartTestStep {
     /// Appends a batch: record count, bytes per record, leader epoch increment and producer id.
     Append(usize, usize, i32, Option<i64>),
-    Commit,
+    RunCommitTask,
     /// Deletes this many thousandths of the durable records.
     DeletePrefix(i64),
     /// Truncates the log to this many thousandths of its length.
@@ -39,7 +39,7 @@ fn arbitrary_step() -> impl Strategy<Value = LogStartTestStep> {
     let one = prop_oneof![
         12 => (1usize..4, 0usize..900, epoch_step, prop::option::of(1i64..4))
             .prop_map(|(n, b, e, p)| LogStartTestStep::Append(n, b, e, p)),
-        6 => Just(LogStartTestStep::Commit),
+        6 => Just(LogStartTestStep::RunCommitTask),
         4 => (0i64..1001).prop_map(LogStartTestStep::DeletePrefix),
         1 => (0i64..1001).prop_map(LogStartTestStep::Truncate),
         1 => (0i64..50).prop_map(LogStartTestStep::Reset),
@@ -70,7 +70,7 @@ impl LogStartModel {
     fn producers(&self) -> ProducerTable {
         let mut producers = ProducerTable::new(3, InjectedBugs::default());
         producers.may_be_incomplete = self.last_reset_offset > 0;
-        self.batches.iter().for_each(|batch| producers.record_batch(batch));
+        self.batches.iter().for_each(|batch| producers.track_appended_batch(batch));
         producers
     }
 
@@ -121,7 +121,7 @@ impl LogStartModel {
                     batches: Vec::new(),
                 };
             }
-            LogStartTestStep::Commit | LogStartTestStep::Crash(..) => {}
+            LogStartTestStep::RunCommitTask | LogStartTestStep::Crash(..) => {}
         }
         after
     }
@@ -184,7 +184,7 @@ fn apply_step(
             let appended = fixture.append(batch.header().leader_epoch, batch).unwrap();
             assert_eq!((appended.first, appended.is_duplicate), (batch.first_offset(), false));
         }
-        LogStartTestStep::Commit => {
+        LogStartTestStep::RunCommitTask => {
             fixture.commit_until_idle();
             (fixture.log.durable_end_offset() == fixture.log.end_offset()).then_some(())?;
         }

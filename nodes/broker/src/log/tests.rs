@@ -171,7 +171,7 @@ enum LogTestStep {
     Append(i32, usize, usize, Option<i64>),
     /// A follower replicates two batches: leader epoch increment, bytes per record and producer id.
     Replicate(i32, usize, Option<i64>),
-    Commit,
+    RunCommitTask,
     /// Truncates the log to this many thousandths of its length.
     Truncate(i64),
     /// Crashes the process or cuts the power after this many disk operations, optionally during a
@@ -187,7 +187,7 @@ fn arbitrary_step() -> impl Strategy<Value = LogTestStep> {
     prop_oneof![
         6 => (epoch_step(), 1usize..4, 0usize..900, producer()).prop_map(|(e, n, b, p)| LogTestStep::Append(e, n, b, p)),
         2 => (epoch_step(), 0usize..900, producer()).prop_map(|(e, b, p)| LogTestStep::Replicate(e, b, p)),
-        4 => Just(LogTestStep::Commit),
+        4 => Just(LogTestStep::RunCommitTask),
         1 => (0i64..1001).prop_map(LogTestStep::Truncate),
         2 => (0u64..40, any::<bool>(), prop::option::of(loss))
             .prop_map(|(n, cut, loss)| LogTestStep::Crash(n, cut, loss)),
@@ -223,7 +223,7 @@ impl LogModel {
                 self.next_sequences
                     .insert(header.producer_id, header.base_sequence + header.record_count);
             }
-            producers.record_batch(batch);
+            producers.track_appended_batch(batch);
         }
     }
 
@@ -243,7 +243,7 @@ impl LogModel {
 
     fn producers(&self) -> ProducerTable {
         let mut producers = ProducerTable::new(3, InjectedBugs::default());
-        self.batches.iter().for_each(|batch| producers.record_batch(batch));
+        self.batches.iter().for_each(|batch| producers.track_appended_batch(batch));
         producers
     }
 
@@ -322,7 +322,7 @@ fn run_steps(steps: &[LogTestStep]) {
                 fixture.replicate(both.to_vec()).unwrap();
                 model.batches.extend(both);
             }
-            LogTestStep::Commit => fixture.commit_until_idle(),
+            LogTestStep::RunCommitTask => fixture.commit_until_idle(),
             LogTestStep::Truncate(thousandths) => {
                 let end = model.end_offset() * thousandths / 1000;
                 let new = fixture.truncate(end).expect("the host is running").unwrap();

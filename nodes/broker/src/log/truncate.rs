@@ -58,7 +58,7 @@ impl LogShared {
     }
 
     async fn truncate_to(&self, writer: &mut LogWriter, end: i64) -> io::Result<()> {
-        let _guard = self.segments_lock.lock().await;
+        let _guard = self.segment_removal_lock.lock().await;
         let end = end.max(self.lock_state().first_segment_base);
         let (waiting, shortened) = {
             let mut state = self.lock_state();
@@ -189,7 +189,7 @@ impl LogShared {
         replayed: &ReplayedSegment,
         truncates_files: bool,
     ) -> io::Result<()> {
-        let ReplayedSegment { segment, stamp_crc: stamps, .. } = replayed;
+        let ReplayedSegment { segment, batch_headers_crc: stamps, .. } = replayed;
         let name = segment_path(&writer.partition_id, segment.base_offset);
         let file = writer.disk.open(&name, host::OpenMode::Existing).await?;
         if truncates_files {
@@ -205,7 +205,7 @@ impl LogShared {
             file_len,
             durable_bytes: file_len,
             marker_confirmed_bytes: 0,
-            stamp_crc: stamps,
+            batch_headers_crc: stamps,
         });
         Ok(())
     }

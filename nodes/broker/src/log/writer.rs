@@ -12,7 +12,7 @@ use std::io;
 use bytes::Bytes;
 use host::{Chunks, Disk, File, IoClass, OpenMode, Rng};
 
-use super::frame::{DurabilityMarker, SEGMENT_FRAME_LEN, SegmentHeader, extend_stamp_crc};
+use super::frame::{DurabilityMarker, SEGMENT_FRAME_LEN, SegmentHeader, extend_batch_headers_crc};
 use super::segment::{Segment, index_path, partition_name_crc, segment_path, temp_segment_path};
 use crate::batch::RecordBatch;
 use crate::place::PartitionId;
@@ -33,7 +33,7 @@ pub(crate) struct ActiveSegment {
     /// The number of bytes that a marker in the file confirms as durable, not counting that marker.
     pub(crate) marker_confirmed_bytes: u64,
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
-    pub(crate) stamp_crc: u32,
+    pub(crate) batch_headers_crc: u32,
 }
 
 /// The writer of one log.
@@ -69,7 +69,7 @@ impl LogWriter {
         let mut markers = Vec::new();
         let mut len = open.file_len;
         let mut last_marker = None;
-        let mut stamp_crc = open.stamp_crc;
+        let mut batch_headers_crc = open.batch_headers_crc;
         for (i, batch) in batches.iter().enumerate() {
             if last_marker.is_none_or(|at| len - at >= interval) {
                 let next_offset = batch.first_offset();
@@ -77,15 +77,15 @@ impl LogWriter {
                     next_offset,
                     file_position: len,
                     durable_bytes: open.durable_bytes,
-                    stamp_crc,
+                    batch_headers_crc,
                 };
                 rope.push(Bytes::copy_from_slice(&mark.encode(open.salt)));
                 markers.push(i);
-                (last_marker, stamp_crc) = (Some(len), 0);
+                (last_marker, batch_headers_crc) = (Some(len), 0);
                 len += SEGMENT_FRAME_LEN as u64;
             }
             rope.extend(&batch.to_chunks());
-            stamp_crc = extend_stamp_crc(stamp_crc, batch);
+            batch_headers_crc = extend_batch_headers_crc(batch_headers_crc, batch);
             len += batch.len();
         }
         let at = open.file.append(LOG_IO_CLASS, rope).await.map_err(wrap_write_error)?;
@@ -94,8 +94,8 @@ impl LogWriter {
             "the log of {} was modified by another writer",
             self.partition_id
         );
-        (open.file_len, open.stamp_crc, open.marker_confirmed_bytes) =
-            (len, stamp_crc, open.durable_bytes);
+        (open.file_len, open.batch_headers_crc, open.marker_confirmed_bytes) =
+            (len, batch_headers_crc, open.durable_bytes);
         Ok(markers)
     }
 
@@ -116,12 +116,12 @@ impl LogWriter {
             next_offset,
             file_position: open.file_len,
             durable_bytes: open.durable_bytes,
-            stamp_crc: open.stamp_crc,
+            batch_headers_crc: open.batch_headers_crc,
         };
         let mark = Bytes::copy_from_slice(&mark.encode(open.salt));
         open.file.append(LOG_IO_CLASS, mark.into()).await.map_err(wrap_write_error)?;
         open.file_len += SEGMENT_FRAME_LEN as u64;
-        open.stamp_crc = 0;
+        open.batch_headers_crc = 0;
         Ok(())
     }
 
@@ -167,7 +167,7 @@ impl LogWriter {
             file_len,
             durable_bytes: file_len,
             marker_confirmed_bytes: file_len,
-            stamp_crc: 0,
+            batch_headers_crc: 0,
         });
         Ok(Segment::new(base, salt))
     }

@@ -30,5 +30,5 @@ pub(crate) struct PartitionEffects {
     /// the ISR.
     pub(crate) follower_ack: Option<(i64, i64, bool)>,
     /// Whether this broker's leader epoch ended, even if it also leads the next one.
-    pub(crate) leadership_lost: bool,
+    pub(crate) leader_epoch_ended: bool,
 }

@@ -18,7 +18,7 @@ impl Partition {
     /// Marks the topic as deleted.
     pub(crate) fn mark_deleted(&mut self) -> PartitionEffects {
         // Wake waiting fetches even if this broker was not the leader.
-        let effects = PartitionEffects { leadership_lost: true, ..self.resign_for_shutdown() };
+        let effects = PartitionEffects { leader_epoch_ended: true, ..self.resign_for_shutdown() };
         self.role = ReplicaRole::TopicDeleted;
         effects
     }

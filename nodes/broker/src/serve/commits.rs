@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 
-use super::groups::to_label;
+use super::groups::to_prefixed_string;
 use crate::coding::PrefixedString;
 use crate::groups::entry::OffsetCommitRecord;
 use crate::groups::group::GroupMemberIdentity;
@@ -51,7 +51,7 @@ pub(super) async fn commit_offsets(
                 Some(ResponseError::OffsetOutOfRange)
             } else {
                 offsets.push(OffsetCommitRecord {
-                    topic: to_label(&topic.name),
+                    topic: to_prefixed_string(&topic.name),
                     partition: number,
                     offset: part.committed_offset,
                     leader_epoch_plus_one: (part.committed_leader_epoch.max(-1) + 1) as u32,
@@ -63,14 +63,19 @@ pub(super) async fn commit_offsets(
         });
         topics.push((topic.name.clone(), results.collect::<Vec<_>>()));
     }
-    let instance = request.group_instance_id.as_ref().map(to_label);
-    let member =
-        GroupMemberIdentity { member_id: to_label(&request.member_id), instance_id: instance };
+    let instance = request.group_instance_id.as_ref().map(to_prefixed_string);
+    let member = GroupMemberIdentity {
+        member_id: to_prefixed_string(&request.member_id),
+        instance_id: instance,
+    };
     let committer = (&member, request.generation_id_or_member_epoch);
     let committed = match offsets.is_empty() {
         true => Ok(()),
         false => {
-            broker.groups.commit_offsets(&to_label(&request.group_id), committer, offsets).await
+            broker
+                .groups
+                .commit_offsets(&to_prefixed_string(&request.group_id), committer, offsets)
+                .await
         }
     };
     let group_error = committed.err();
@@ -123,7 +128,7 @@ pub(super) async fn fetch_committed_offsets(
     request: OffsetFetchRequest,
     version: i16,
 ) -> OffsetFetchResponse {
-    let found = broker.groups.read_stored_group(&to_label(&request.group_id)).await;
+    let found = broker.groups.read_stored_group(&to_prefixed_string(&request.group_id)).await;
     let ahead = broker.control_plane.bugs().offset_one_ahead;
     let (stored, error) = match found {
         Ok(stored) => {
@@ -135,7 +140,7 @@ pub(super) async fn fetch_committed_offsets(
     };
     let topic_response =
         |OffsetFetchRequestTopic { name, partition_indexes, .. }: OffsetFetchRequestTopic| {
-            let topic = to_label(&name);
+            let topic = to_prefixed_string(&name);
             let parts = partition_indexes.into_iter().map(|index| {
                 let number = u32::try_from(index).unwrap_or(u32::MAX);
                 offset_fetch_partition(index, stored.offsets.get(&(topic.clone(), number)), error)
@@ -157,7 +162,7 @@ pub(super) async fn delete_committed_offsets(
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let out = OffsetDeleteResponse::default();
-    let group = to_label(&request.group_id);
+    let group = to_prefixed_string(&request.group_id);
     let subscribed = match broker.groups.subscribed_topics(&group).await {
         Ok(subscribed) => subscribed,
         Err(why) => return out.with_error_code(why.code()),
@@ -170,7 +175,7 @@ pub(super) async fn delete_committed_offsets(
         topic
             .partitions
             .iter()
-            .map(move |part| (to_label(&topic.name), number(part.partition_index)))
+            .map(move |part| (to_prefixed_string(&topic.name), number(part.partition_index)))
     });
     let deleted = broker.groups.delete_offsets(&group, places.collect()).await;
     let topics = topics.map(|topic| {

@@ -216,7 +216,7 @@ impl PendingFetch<'_> {
 
     /// Sets a partition's error code. A follower whose offset is out of range also gets the offset
     /// to restart from.
-    fn with_partition_error(
+    fn fill_partition_error(
         &self,
         out: FetchedPartition,
         replica: &Replica,
@@ -257,7 +257,7 @@ impl PendingFetch<'_> {
                 return (out, false);
             }
             Ok((replica, FetchLookup::Error(error))) => {
-                return (self.with_partition_error(out, replica, error), false);
+                return (self.fill_partition_error(out, replica, error), false);
             }
             Err(error) => return (FetchedPartition { error_code: error.code(), ..out }, false),
         };
@@ -302,7 +302,7 @@ impl PendingFetch<'_> {
             // The records were deleted during the read.
             Err(_) if params.fetch_offset < replica.log.first_segment_base() => {
                 return (
-                    self.with_partition_error(out, replica, ResponseError::OffsetOutOfRange),
+                    self.fill_partition_error(out, replica, ResponseError::OffsetOutOfRange),
                     false,
                 );
             }

@@ -38,7 +38,7 @@ const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// in one log entry.
 const MAX_MEMBER_METADATA_BYTES: usize = 1 << 20;
 
-pub(super) fn to_label(text: &StrBytes) -> PrefixedString {
+pub(super) fn to_prefixed_string(text: &StrBytes) -> PrefixedString {
     PrefixedString::from(&**text)
 }
 
@@ -47,7 +47,10 @@ fn to_str_bytes(label: &PrefixedString) -> StrBytes {
 }
 
 fn member_identity(id: &StrBytes, instance: &Option<StrBytes>) -> GroupMemberIdentity {
-    GroupMemberIdentity { member_id: to_label(id), instance_id: instance.as_ref().map(to_label) }
+    GroupMemberIdentity {
+        member_id: to_prefixed_string(id),
+        instance_id: instance.as_ref().map(to_prefixed_string),
+    }
 }
 
 fn error_code(outcome: Result<(), ResponseError>) -> i16 {
@@ -94,10 +97,11 @@ pub(super) async fn join_group(
     // Before version 1, the session timeout is also the rebalance timeout.
     let rebalance =
         if version > 0 { request.rebalance_timeout_ms } else { request.session_timeout_ms };
-    let protocols = request.protocols.iter().map(|p| (to_label(&p.name), p.metadata.clone()));
+    let protocols =
+        request.protocols.iter().map(|p| (to_prefixed_string(&p.name), p.metadata.clone()));
     let member = MemberMetadata {
-        id: to_label(&request.member_id),
-        instance_id: request.group_instance_id.as_ref().map(to_label),
+        id: to_prefixed_string(&request.member_id),
+        instance_id: request.group_instance_id.as_ref().map(to_prefixed_string),
         client_id: PrefixedString::from(&*client),
         client_host: PrefixedString::from(&*caller.host_name),
         session_timeout_ms: ms(request.session_timeout_ms),
@@ -112,8 +116,8 @@ pub(super) async fn join_group(
     } else if size > MAX_MEMBER_METADATA_BYTES {
         GroupResponse::Rejected(ResponseError::GroupMaxSizeReached)
     } else {
-        let group = to_label(&request.group_id);
-        let kind = to_label(&request.protocol_type);
+        let group = to_prefixed_string(&request.group_id);
+        let kind = to_prefixed_string(&request.protocol_type);
         broker.groups.join_group(&group, &kind, member, version >= MEMBER_ID_REQUIRED_VERSION).await
     };
     let none = JoinGroupResponse::default()
@@ -149,11 +153,15 @@ pub(super) async fn join_group(
 /// Handles SyncGroup.
 pub(super) async fn sync_group(broker: &Broker, request: SyncGroupRequest) -> SyncGroupResponse {
     let member = member_identity(&request.member_id, &request.group_instance_id);
-    let assignments =
-        request.assignments.iter().map(|one| (to_label(&one.member_id), one.assignment.clone()));
+    let assignments = request
+        .assignments
+        .iter()
+        .map(|one| (to_prefixed_string(&one.member_id), one.assignment.clone()));
     let sender = (&member, request.generation_id);
-    let response =
-        broker.groups.sync_group(&to_label(&request.group_id), sender, assignments.collect()).await;
+    let response = broker
+        .groups
+        .sync_group(&to_prefixed_string(&request.group_id), sender, assignments.collect())
+        .await;
     let out = SyncGroupResponse::default();
     match response {
         GroupResponse::Assignment(assignment) => out.with_assignment(assignment),
@@ -168,8 +176,10 @@ pub(super) async fn group_heartbeat(
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
     let member = member_identity(&request.member_id, &request.group_instance_id);
-    let result =
-        broker.groups.heartbeat(&to_label(&request.group_id), &member, request.generation_id).await;
+    let result = broker
+        .groups
+        .heartbeat(&to_prefixed_string(&request.group_id), &member, request.generation_id)
+        .await;
     HeartbeatResponse::default().with_error_code(error_code(result))
 }
 
@@ -179,7 +189,7 @@ pub(super) async fn leave_group(
     request: LeaveGroupRequest,
     version: i16,
 ) -> LeaveGroupResponse {
-    let group = to_label(&request.group_id);
+    let group = to_prefixed_string(&request.group_id);
     let out = LeaveGroupResponse::default();
     if version < 3 {
         let left =
@@ -219,7 +229,7 @@ pub(super) async fn describe_groups(
 
 async fn describe_one_group(broker: &Broker, id: GroupId, version: i16) -> DescribedGroup {
     let out = DescribedGroup::default().with_authorized_operations(AUTHORIZED_OPS_OMITTED);
-    let described = broker.groups.describe_group(&to_label(&id)).await;
+    let described = broker.groups.describe_group(&to_prefixed_string(&id)).await;
     let out = out.with_group_id(id);
     match described {
         Err(why) => out.with_error_code(why.code()),
@@ -281,7 +291,7 @@ pub(super) async fn delete_groups(
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group in request.groups_names {
-        let deleted = broker.groups.delete_group(&to_label(&group)).await;
+        let deleted = broker.groups.delete_group(&to_prefixed_string(&group)).await;
         let response = DeletableGroupResult::default().with_group_id(group);
         results.push(response.with_error_code(error_code(deleted)));
     }

@@ -26,7 +26,7 @@ use crate::waits::{PendingProduce, ProduceWaitOutcome, ProduceWaiterKey};
 use crate::wire;
 
 /// The message class of produce responses.
-const PRODUCE_MESSAGE_CLASS: IoClass = IoClass("produce");
+const PRODUCE_RESPONSE_IO_CLASS: IoClass = IoClass("produce");
 /// The first Produce version that supports zstd-compressed batches (KIP-110).
 const ZSTD_MIN_PRODUCE_VERSION: i16 = 7;
 /// The upper limit on how long a request waits for replicas.
@@ -154,7 +154,7 @@ async fn append_to_partition(
     let bytes = sent.len() as u64;
     let limits = replica.size_limits();
     let check = || batch::parse_batches(sent, BatchOrigin::Producer, &limits);
-    let checked = thread.run(Work { kind: "crc32c", bytes }, check).await;
+    let checked = thread.run_job(Work { kind: "crc32c", bytes }, check).await;
     let batch = match checked {
         Ok(mut batches) => batches.pop().ok_or(ResponseError::CorruptMessage)?,
         Err(error) => {
@@ -186,9 +186,12 @@ async fn append_to_partition(
         }
     };
     if !appended.is_duplicate {
-        broker.indexer.queue_records(&replica.partition_id.topic, records, bytes);
+        broker.full_text_indexer.queue_records(&replica.partition_id.topic, records, bytes);
     }
-    broker.hot_log.log_request(thread, &replica.partition_id, appended.first_offset, bytes).await;
+    broker
+        .hot_path_logger
+        .log_request(thread, &replica.partition_id, appended.first_offset, bytes)
+        .await;
     let waiter_key = match acks {
         0 => {
             pending.settle_partition(outcome_index, ProduceWaitOutcome::AcksMet);
@@ -237,7 +240,7 @@ impl AppendedProduce {
         }
         let response = ProduceResponse::default().with_responses(responses);
         let frame = wire::encode_response(self.version, self.correlation_id, &response)?;
-        Ok(Some((PRODUCE_MESSAGE_CLASS, frame)))
+        Ok(Some((PRODUCE_RESPONSE_IO_CLASS, frame)))
     }
 
     async fn partition_response(
@@ -291,7 +294,7 @@ impl AppendedProduce {
         let acknowledged = match self.pending.outcome(*outcome_index) {
             Some(ProduceWaitOutcome::AcksMet) => {
                 let end = replica.with_partition(|partition| partition.high_watermark());
-                match broker.watermarks.update(thread, &replica.partition_id, end).await {
+                match broker.watermark_updater.update(thread, &replica.partition_id, end).await {
                     Ok(()) => replica.acknowledge_batch(*appended, self.acks),
                     Err(_) => Err((ResponseError::KafkaStorageError, "watermark_not_noted")),
                 }

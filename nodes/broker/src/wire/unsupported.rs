@@ -46,7 +46,7 @@ pub(crate) fn unsupported_version_response(request: &UnsupportedVersionRequest) 
         return None;
     }
     // None of these versions is flexible.
-    let mut body = WireReader::new(request.unparsed_bytes.parts());
+    let mut body = WireReader::new(request.unparsed_chunks.parts());
     body.read_nullable_string().ok()?;
     reader::validate_message(body.clone(), api.request_schema, request.version).ok()?;
     body.set_version(request.version, false);
@@ -70,13 +70,13 @@ pub(crate) fn unsupported_version_response(request: &UnsupportedVersionRequest) 
 
 /// A topic or partition in a request: its encoded first field, which the response echoes, and its
 /// nested entries.
-struct EchoedRequestEntry(Vec<u8>, Vec<EchoedRequestEntry>);
+struct EchoedTopicOrPartition(Vec<u8>, Vec<EchoedTopicOrPartition>);
 
 /// Reads the entries of the first array of structs among `fields`.
 fn read_echoed_entries(
     body: &mut WireReader<'_>,
     fields: impl Iterator<Item = &'static WireType>,
-) -> Result<Vec<EchoedRequestEntry>, ParseError> {
+) -> Result<Vec<EchoedTopicOrPartition>, ParseError> {
     let mut found = None;
     for kind in fields {
         let WireType::Array(WireType::Struct(group), _) = kind else {
@@ -92,7 +92,7 @@ fn read_echoed_entries(
                 }
                 _ => body.read_byte_array::<4>()?.to_vec(),
             };
-            Ok(EchoedRequestEntry(name, read_echoed_entries(body, fields)?))
+            Ok(EchoedTopicOrPartition(name, read_echoed_entries(body, fields)?))
         };
         let all = (0..body.read_i32()?)
             .map(|_| read_entry(body))
@@ -108,7 +108,7 @@ fn write_error_fields(
     out: &mut BytesMut,
     fields: impl Iterator<Item = &'static WireType>,
     version: i16,
-    entries: &[EchoedRequestEntry],
+    entries: &[EchoedTopicOrPartition],
 ) {
     for kind in fields {
         match kind {
@@ -117,7 +117,7 @@ fn write_error_fields(
             WireType::Text(_) => out.put_i16(-1),
             WireType::Array(WireType::Struct(group), _) => {
                 out.put_i32(entries.len() as i32);
-                for EchoedRequestEntry(name, below) in entries {
+                for EchoedTopicOrPartition(name, below) in entries {
                     out.put_slice(name);
                     write_error_fields(out, group.field_types(version).skip(1), version, below);
                 }

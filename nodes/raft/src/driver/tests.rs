@@ -9,7 +9,7 @@ use host::settings::Settings;
 use host::{Addr, Member, Members};
 use raft::CAMPAIGN_TRANSFER;
 
-use super::ticks::MAX_CATCH_UP_TIMEOUTS;
+use super::ticks::MAX_TICK_BACKLOG_TIMEOUTS;
 use super::*;
 use crate::apply::Stateless;
 use crate::boot::recover_driver;
@@ -94,7 +94,7 @@ impl DriverFixture {
     }
 
     /// Drains the send queues and returns the number of vote requests in them.
-    fn take_vote_requests(&self) -> usize {
+    fn drain_vote_request_count(&self) -> usize {
         let sent = self.driver.peers.iter().flat_map(|peer| peer.link.take_queue());
         sent.filter(|e| e.message.get_msg_type() == MessageType::MsgRequestVote).count()
     }
@@ -155,7 +155,7 @@ fn node_suspended_for_days_campaigns_a_bounded_number_of_times() {
         node.advance_clock(Duration::from_secs(60 * 3600));
         let after_suspend = node.event_count(event) - after_pause;
         assert!(
-            (1..=2 * MAX_CATCH_UP_TIMEOUTS as usize + 1).contains(&after_suspend),
+            (1..=2 * MAX_TICK_BACKLOG_TIMEOUTS as usize + 1).contains(&after_suspend),
             "{after_suspend} campaigns"
         );
         // The excess ticks are discarded, not delivered later.
@@ -208,12 +208,12 @@ fn candidate_requests_votes_before_fsync_unless_its_disk_is_stalled() {
     let mut node = DriverFixture::new(&[("pre_vote", "off"), ("vote_request", "at_once")]);
     let requests_sent = |node: &mut DriverFixture, steps: u32| {
         (0..steps).for_each(|_| node.advance_clock(10 * MILLISECOND));
-        node.take_vote_requests()
+        node.drain_vote_request_count()
     };
     assert!(requests_sent(&mut node, 70) > 0);
     assert_eq!(requests_sent(&mut node, 300), 0, "the disk has been stalled for at least 400 ms");
     node.persist_all();
-    assert!(node.take_vote_requests() > 0);
+    assert!(node.drain_vote_request_count() > 0);
     assert!(requests_sent(&mut node, 31) > 0);
 }
 

@@ -5,7 +5,7 @@
 //!
 //! The clock keeps running while a host is suspended, and a process may be stopped for days.
 //! Replaying all the campaigns and heartbeats of that time is pointless, so one iteration delivers
-//! at most `MAX_CATCH_UP_TIMEOUTS` election timeouts' worth of ticks.
+//! at most `MAX_TICK_BACKLOG_TIMEOUTS` election timeouts' worth of ticks.
 
 use host::Mono;
 
@@ -18,7 +18,7 @@ use crate::group::RaftGroup;
 const MAX_SLEEP_TICKS: u64 = 10;
 /// The limit on ticks per iteration, in maximum election timeouts. It is longer than a busy thread
 /// stays blocked, but too short to flood peers.
-pub(super) const MAX_CATCH_UP_TIMEOUTS: u64 = 20;
+pub(super) const MAX_TICK_BACKLOG_TIMEOUTS: u64 = 20;
 
 /// The tick counter. Tick 0 is at a random offset before boot.
 pub(crate) struct TickClock {
@@ -42,9 +42,9 @@ impl TickClock {
 impl Driver {
     /// Delivers the ticks that are due.
     pub(super) fn deliver_due_ticks(&mut self, now: Mono) {
-        let due = self.ticks.tick_at(now) - self.ticks.elapsed_ticks;
-        let wake_at = self.ticks.wake_at;
-        let on_time = self.ticks.tick_at(wake_at.min(now)) - self.ticks.elapsed_ticks;
+        let due = self.tick_clock.tick_at(now) - self.tick_clock.elapsed_ticks;
+        let wake_at = self.tick_clock.wake_at;
+        let on_time = self.tick_clock.tick_at(wake_at.min(now)) - self.tick_clock.elapsed_ticks;
         let missed = due - on_time;
         let late = now.since(wake_at);
         if late > self.config.heartbeat_interval() {
@@ -56,15 +56,15 @@ impl Driver {
             MissedTicks::Drop => on_time + missed.min(1),
             MissedTicks::Deliver => due,
         };
-        self.ticks.elapsed_ticks += due;
-        for _ in 0..deliver.min(self.config.election_tick_range().1 * MAX_CATCH_UP_TIMEOUTS) {
+        self.tick_clock.elapsed_ticks += due;
+        for _ in 0..deliver.min(self.config.election_tick_range().1 * MAX_TICK_BACKLOG_TIMEOUTS) {
             for at in 0..self.groups.len() {
                 if self.groups[at].tick(&self.host, now) {
                     self.mark_group_dirty(at);
                 }
             }
         }
-        self.groups.iter_mut().for_each(|group| group.resend_overdue(now));
+        self.groups.iter_mut().for_each(|group| group.trigger_overdue_resends(now));
     }
 
     /// Sets the time at which the loop wakes if no input arrives.
@@ -77,7 +77,8 @@ impl Driver {
             MissedTicks::Drop => Some(wait.unwrap_or(MAX_SLEEP_TICKS).min(MAX_SLEEP_TICKS)),
             MissedTicks::Deliver => wait,
         };
-        self.ticks.wake_at =
-            wait.map_or(Mono::NEVER, |w| self.ticks.time_of_tick(self.ticks.elapsed_ticks + w));
+        self.tick_clock.wake_at = wait.map_or(Mono::NEVER, |w| {
+            self.tick_clock.time_of_tick(self.tick_clock.elapsed_ticks + w)
+        });
     }
 }

@@ -54,7 +54,7 @@ impl RaftGroup {
             bytes += proposal_size(entry);
             before < limit
         };
-        self.new_proposals.iter().take(self.remaining_capacity()).take_while(fits).count()
+        self.unappended_proposals.iter().take(self.remaining_capacity()).take_while(fits).count()
     }
 
     /// Fails every uncommitted proposal with `Stopped` (outcome unknown).

@@ -44,7 +44,7 @@ impl RaftGroup {
 
     /// Returns whether the message requests the vote that this node is reserving for a candidate
     /// with a longer log.
-    pub(super) fn competes_with_deferral(&self, now: Mono, message: &Message) -> bool {
+    pub(super) fn is_rival_vote_request(&self, now: Mono, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgRequestVote
             && self
                 .active_deferral(now)

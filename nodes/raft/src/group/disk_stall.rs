@@ -44,7 +44,7 @@ impl DiskStallDetector {
     }
 
     /// Returns the lag if the disk has been stuck at index `persisted` for at least the timeout.
-    fn check(&mut self, persisted: u64, now: Mono, heartbeat: Duration) -> Option<DiskLag> {
+    fn detect_stall(&mut self, persisted: u64, now: Mono, heartbeat: Duration) -> Option<DiskLag> {
         let fresh = DiskLag {
             persisted_index: persisted,
             stalled_since: now,
@@ -79,7 +79,7 @@ impl RaftGroup {
             return false;
         }
         let Some(lag) =
-            self.disk_stall_detector.check(persisted, now, self.config.heartbeat_interval())
+            self.disk_stall_detector.detect_stall(persisted, now, self.config.heartbeat_interval())
         else {
             return false;
         };
@@ -125,7 +125,7 @@ mod tests {
         let mut detector = DiskStallDetector::new(Duration::from_millis(300));
         let mut first_stall = |persisted: u64, from: u64, until: u64| {
             let is_stalled = |ms: &u64| {
-                detector.check(persisted, Mono(ms * 1_000_000), HEARTBEAT_INTERVAL).is_some()
+                detector.detect_stall(persisted, Mono(ms * 1_000_000), HEARTBEAT_INTERVAL).is_some()
             };
             (from..=until).step_by(50).find(is_stalled)
         };

@@ -28,14 +28,14 @@ use crate::event::RaftEvent;
 #[derive(Default)]
 pub(super) struct EarlyVoteRequest {
     /// The number of the Ready that carries the candidate's own vote, and the vote's term.
-    pending_self_vote: Option<(u64, u64)>,
+    self_vote_ready_and_term: Option<(u64, u64)>,
     /// Responses that arrived before the candidate's own vote was durable.
     buffered_responses: Vec<Message>,
 }
 
 impl EarlyVoteRequest {
     pub(super) fn is_pending(&self) -> bool {
-        self.pending_self_vote.is_some()
+        self.self_vote_ready_and_term.is_some()
     }
 }
 
@@ -50,7 +50,7 @@ impl RaftGroup {
         let Some(request) = messages.iter().find(is_request) else { return false };
         // Responses to an earlier request belong to an earlier term, so discard them.
         self.early_vote_request = EarlyVoteRequest {
-            pending_self_vote: Some((number, request.term)),
+            self_vote_ready_and_term: Some((number, request.term)),
             buffered_responses: Vec::new(),
         };
         true
@@ -75,7 +75,7 @@ impl RaftGroup {
         let is_response = message.get_msg_type() == MessageType::MsgRequestVoteResponse
             && self
                 .early_vote_request
-                .pending_self_vote
+                .self_vote_ready_and_term
                 .is_some_and(|(_, term)| term == message.term);
         if is_response {
             self.early_vote_request.buffered_responses.push(message.clone());
@@ -87,7 +87,7 @@ impl RaftGroup {
     /// buffered responses.
     pub(crate) fn release_vote_responses(&mut self, host: &Host, now: Mono, number: u64) {
         let Some((_, term)) =
-            self.early_vote_request.pending_self_vote.filter(|(ready, _)| *ready == number)
+            self.early_vote_request.self_vote_ready_and_term.filter(|(ready, _)| *ready == number)
         else {
             return;
         };

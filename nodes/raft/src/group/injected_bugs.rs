@@ -117,13 +117,13 @@ impl RaftGroup {
         if self.injected_bugs.quorum_too_small {
             // n / 2 copies are a majority only if the leader is counted in addition to them.
             let voters = self.raw_node.store().snapshot_conf().voters.clone();
-            self.commit_with_quorum(&voters, voters.len() / 2);
+            self.commit_if_replicated_on(&voters, voters.len() / 2);
         }
     }
 
     /// Commits the highest index that `copies` of the `voters` have, if it is from the current
     /// term.
-    fn commit_with_quorum(&mut self, voters: &[u64], copies: usize) {
+    fn commit_if_replicated_on(&mut self, voters: &[u64], copies: usize) {
         let raft = &mut self.raw_node.raft;
         let matched = |id: &u64| raft.prs().get(*id).map_or(0, |p| p.matched);
         let mut match_indices: Vec<u64> = voters.iter().map(matched).collect();
@@ -186,7 +186,7 @@ impl RaftGroup {
 
     /// Injected bug `candidate_waits_for_ever`: returns true for a candidate, whose election timer
     /// then never fires again.
-    pub(super) fn is_stuck_candidate(&self) -> bool {
+    pub(super) fn is_candidate_stuck_by_bug(&self) -> bool {
         let is_campaigning =
             matches!(self.raw_node.raft.state, StateRole::Candidate | StateRole::PreCandidate);
         self.injected_bugs.candidate_waits_for_ever && is_campaigning
@@ -195,7 +195,7 @@ impl RaftGroup {
     /// Injected bug `uncommitted_applied`: returns the entries to apply. A leader confuses a
     /// Ready's `entries()` with `committed_entries()` and applies its whole log. Other nodes apply
     /// the committed entries that they have not applied yet.
-    pub(crate) fn with_uncommitted_entries(&mut self, committed: Vec<Entry>) -> Vec<Entry> {
+    pub(crate) fn entries_incl_uncommitted(&mut self, committed: Vec<Entry>) -> Vec<Entry> {
         let store = self.raw_node.store();
         let next = self.last_dispatched_index.max(store.snapshot_position().index) + 1;
         let entries: Vec<Entry> = match self.is_leader() {

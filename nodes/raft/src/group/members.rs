@@ -35,12 +35,12 @@ const CATCH_UP_ELECTION_TIMEOUTS: u32 = 20;
 pub(super) struct PendingMembershipChange {
     target: TargetMembership,
     stage: MembershipChangeStage,
-    responders: Vec<ChangeResponder>,
+    reply_callbacks: Vec<ChangeResponder>,
 }
 
 impl PendingMembershipChange {
     fn finish(self, end: MembershipOutcome) {
-        self.responders.into_iter().for_each(|reply| reply.respond(Ok(end)));
+        self.reply_callbacks.into_iter().for_each(|reply| reply.respond(Ok(end)));
     }
 }
 
@@ -112,11 +112,11 @@ impl RaftGroup {
             self.pending_change = Some(PendingMembershipChange {
                 target,
                 stage: MembershipChangeStage::JointConsensus,
-                responders: Vec::new(),
+                reply_callbacks: Vec::new(),
             });
         }
         match &mut self.pending_change {
-            Some(change) if change.target == *target => change.responders.push(reply),
+            Some(change) if change.target == *target => change.reply_callbacks.push(reply),
             _ => return Some(reply),
         }
         None
@@ -153,7 +153,7 @@ impl RaftGroup {
         match started {
             true => {
                 self.pending_change =
-                    Some(PendingMembershipChange { target, stage, responders: vec![reply] })
+                    Some(PendingMembershipChange { target, stage, reply_callbacks: vec![reply] })
             }
             false => reply.respond(Err(ProposeError::Dropped)),
         }
@@ -286,7 +286,7 @@ impl RaftGroup {
     /// current configuration.
     fn apply_conf_change(&mut self, host: &Host, entry: &Entry) -> Option<ConfState> {
         let change = decode_change(entry)?;
-        if self.ignores_own_removal(&change) {
+        if self.ignores_change_removing_me(&change) {
             return None;
         }
         let conf = match self.injected_bugs.joint_skipped && change.leave_joint() {
@@ -318,7 +318,7 @@ impl RaftGroup {
 
     /// Injected bug `removed_still_votes`: returns whether this node, a voter other than the
     /// leader, ignores a change that removes it.
-    fn ignores_own_removal(&self, change: &ConfChangeV2) -> bool {
+    fn ignores_change_removing_me(&self, change: &ConfChangeV2) -> bool {
         let me = self.raw_node.raft.id;
         let removes = |step: &ConfChangeSingle| {
             step.node_id == me && step.get_change_type() == ConfChangeType::RemoveNode

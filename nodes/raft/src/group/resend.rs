@@ -61,7 +61,7 @@ impl RaftGroup {
 
     /// Reports followers with overdue acknowledgements as unreachable, so that raft-rs resends
     /// their entries.
-    pub(crate) fn resend_overdue(&mut self, now: Mono) {
+    pub(crate) fn trigger_overdue_resends(&mut self, now: Mono) {
         if self.resend_tracker.timeout.is_zero() || !self.is_leader() {
             return;
         }

@@ -26,14 +26,14 @@ impl RaftGroup {
 
     /// Returns whether this node has voted for itself as the sole voter and is waiting for the
     /// disk.
-    fn is_sole_candidate(&self) -> bool {
-        self.sole_candidate_term.is_some_and(|term| term == self.raw_node.raft.term)
+    fn is_sole_voter_candidate(&self) -> bool {
+        self.sole_voter_candidate_term.is_some_and(|term| term == self.raw_node.raft.term)
             && self.is_sole_voter_not_leading()
     }
 
     /// Returns whether the group ignores ticks until a disk write completes.
     pub(crate) fn is_ticking_paused(&self) -> bool {
-        self.installing_snapshot || self.is_sole_candidate()
+        self.is_installing_snapshot || self.is_sole_voter_candidate()
     }
 
     /// Votes for this node if it is the sole voter and the next tick would start a campaign.
@@ -63,7 +63,7 @@ impl RaftGroup {
         {
             return false;
         }
-        if !self.is_sole_candidate() {
+        if !self.is_sole_voter_candidate() {
             self.vote_for_self(host, message.term + 1);
         }
         true
@@ -73,7 +73,7 @@ impl RaftGroup {
         let raft = &mut self.raw_node.raft;
         raft.become_follower(term, 0);
         raft.vote = raft.id;
-        self.sole_candidate_term = Some(term);
+        self.sole_voter_candidate_term = Some(term);
         self.last_observed_role = RoleState { term, role: StateRole::Follower, leader: 0 };
         self.resample_election_timeout(host);
         host.emit(RaftEvent::Candidate { group: self.id, term });
@@ -82,14 +82,14 @@ impl RaftGroup {
     /// Called after a write completes. Makes a sole voter the leader if its vote and log are
     /// durable.
     pub(crate) fn finish_sole_voter_election(&mut self, host: &Host) {
-        let Some(term) = self.sole_candidate_term else { return };
+        let Some(term) = self.sole_voter_candidate_term else { return };
         let raft = &self.raw_node.raft;
         let id = raft.id;
         let log = &raft.raft_log;
         if self.durable_term < term || log.persisted != log.last_index() {
             return;
         }
-        self.sole_candidate_term = None;
+        self.sole_voter_candidate_term = None;
         if (raft.term, raft.vote, raft.leader_id) != (term, id, 0)
             || !self.is_sole_voter_not_leading()
         {

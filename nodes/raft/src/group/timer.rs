@@ -20,7 +20,7 @@ pub(super) struct SavedElectionTimer {
     timeout_ticks: usize,
     role: StateRole,
     /// The candidate and its term, if the message is a vote request.
-    vote_request: Option<(u64, u64)>,
+    candidate_and_term: Option<(u64, u64)>,
 }
 
 impl RaftGroup {
@@ -35,7 +35,7 @@ impl RaftGroup {
         if restarts || raft.state == StateRole::Leader {
             return None;
         }
-        let vote_request = match message.get_msg_type() {
+        let candidate_and_term = match message.get_msg_type() {
             MsgRequestVote => Some((message.from, message.term)),
             MsgRequestVoteResponse => None,
             _ => return None,
@@ -46,19 +46,20 @@ impl RaftGroup {
             elapsed_ticks,
             timeout_ticks: self.election_timeout_ticks,
             role,
-            vote_request,
+            candidate_and_term,
         })
     }
 
     /// Restores the saved timer, unless the node granted the vote, became a candidate or became the
     /// leader.
     pub(super) fn restore_election_timer(&mut self, timer: Option<SavedElectionTimer>) {
-        let Some(SavedElectionTimer { elapsed_ticks, timeout_ticks, role, vote_request }) = timer
+        let Some(SavedElectionTimer { elapsed_ticks, timeout_ticks, role, candidate_and_term }) =
+            timer
         else {
             return;
         };
         let raft = &mut self.raw_node.raft;
-        let granted = vote_request == Some((raft.vote, raft.term));
+        let granted = candidate_and_term == Some((raft.vote, raft.term));
         let became_candidate = raft.state == StateRole::Candidate && role != StateRole::Candidate;
         if granted || became_candidate || raft.state == StateRole::Leader {
             return;

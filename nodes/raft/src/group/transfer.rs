@@ -20,7 +20,7 @@ pub(super) struct LeadershipTransfer {
     to: u64,
     /// The term in which the transfer started.
     term: u64,
-    responders: Vec<TransferResponder>,
+    reply_callbacks: Vec<TransferResponder>,
 }
 
 impl RaftGroup {
@@ -41,7 +41,7 @@ impl RaftGroup {
         if let Some(transfer) =
             self.leader_transfer.as_mut().filter(|t| t.to == to && t.term == term)
         {
-            transfer.responders.push(reply);
+            transfer.reply_callbacks.push(reply);
             return;
         }
         self.end_transfer(Err(ProposeError::Dropped));
@@ -49,7 +49,7 @@ impl RaftGroup {
         if !self.injected_bugs.lease_survives_transfer {
             self.release_lease(host, term);
         }
-        self.leader_transfer = Some(LeadershipTransfer { to, term, responders: vec![reply] });
+        self.leader_transfer = Some(LeadershipTransfer { to, term, reply_callbacks: vec![reply] });
         self.raw_node.transfer_leader(to);
         host.emit(RaftEvent::TransferStarted { group: self.id, term, to });
         self.handle_role_change(host, false);
@@ -74,7 +74,7 @@ impl RaftGroup {
 
     fn end_transfer(&mut self, outcome: Result<(), ProposeError>) {
         if let Some(transfer) = self.leader_transfer.take() {
-            transfer.responders.into_iter().for_each(|reply| reply.respond(outcome));
+            transfer.reply_callbacks.into_iter().for_each(|reply| reply.respond(outcome));
         }
     }
 }

@@ -21,7 +21,7 @@ use super::RaftGroup;
 impl RaftGroup {
     /// If a heartbeat commits entries that this node has lost, clears its commit index and returns
     /// the rejection to send.
-    pub(super) fn reject_lost_commit(&self, message: &mut Message) -> Option<Message> {
+    pub(super) fn rejection_if_entries_lost(&self, message: &mut Message) -> Option<Message> {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let raft = &self.raw_node.raft;
         let current = message.term >= raft.term;

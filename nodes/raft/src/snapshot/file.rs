@@ -280,7 +280,7 @@ impl<'a> SnapshotStreamVerifier<'a> {
                         self.section_header =
                             Some(SnapshotSectionHeader::parse(&self.header_buffer)?)
                     }
-                    Some(head) => self.image_bytes_left = self.check_section(head)?,
+                    Some(head) => self.image_bytes_left = self.check_section_header(head)?,
                 }
             } else {
                 let (image, rest) = part.split_at(part.len().min(self.image_bytes_left as usize));
@@ -301,7 +301,7 @@ impl<'a> SnapshotStreamVerifier<'a> {
 
     /// Checks the current section's header and membership against the announcement. Returns the
     /// image length.
-    fn check_section(&self, head: &SnapshotSectionHeader) -> Result<u64, &'static str> {
+    fn check_section_header(&self, head: &SnapshotSectionHeader) -> Result<u64, &'static str> {
         let (header, members) = self.header_buffer.split_at(SECTION_HEADER_LEN);
         let conf = head.verify(header, members)?;
         let front = self.section_offset + self.header_buffer.len() as u64;

@@ -30,7 +30,7 @@ pub(crate) struct LoadedSnapshot {
     images: Vec<Chunks>,
     pub(crate) conf: ConfState,
     /// The files, oldest first.
-    pub(crate) files: Vec<SnapshotFile>,
+    pub(crate) chain_files: Vec<SnapshotFile>,
 }
 
 impl LoadedSnapshot {
@@ -88,7 +88,7 @@ pub(crate) async fn load_snapshot(
         last_index = since;
     }
     let conf = conf.expect("one file was read");
-    Ok(LoadedSnapshot { images: parts.into(), conf, files: links.into() })
+    Ok(LoadedSnapshot { images: parts.into(), conf, chain_files: links.into() })
 }
 
 /// Returns the indices of the files that make up the snapshot at `index`, oldest first. Reads only

@@ -21,7 +21,7 @@ use crate::format::{UNKNOWN_FORMAT_MESSAGE, unknown_format_error};
 use crate::log::decode_snapshot_position;
 use crate::mailbox::Mailbox;
 use crate::transport::accept::PeerAcceptor;
-use crate::transport::codec::{decode_announcement, encode_announcement};
+use crate::transport::codec::{decode_snapshot_announcement, encode_snapshot_announcement};
 use crate::transport::{ConnectionPurpose, encode_hello};
 
 const SNAPSHOT_IO_CLASS: IoClass = IoClass("snapshot");
@@ -79,7 +79,7 @@ impl SnapshotSender {
         )
         .await?;
         let message = std::mem::take(&mut self.message);
-        tx.send(SNAPSHOT_IO_CLASS, encode_announcement(self.group, message, len)).await?;
+        tx.send(SNAPSHOT_IO_CLASS, encode_snapshot_announcement(self.group, message, len)).await?;
         for (file, len) in files {
             let mut at = 0;
             while at < len {
@@ -145,7 +145,7 @@ async fn store_incoming_snapshot(
     let clock = accept.host.clock();
     let stall = accept.config.snapshot_stall;
     let announced = require_frame(clock.timeout(stall, rx.recv()).await)?;
-    let (envelope, len) = decode_announcement(&announced)
+    let (envelope, len) = decode_snapshot_announcement(&announced)
         .ok_or(invalid("missing or invalid snapshot announcement"))?;
     let is_snapshot = envelope.message.get_msg_type() == MessageType::MsgSnapshot;
     let mark = decode_snapshot_position(envelope.message.get_snapshot());

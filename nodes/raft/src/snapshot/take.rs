@@ -73,10 +73,10 @@ pub(crate) struct Snapshotter {
     /// Whether any snapshot, new or on disk, may be a delta.
     pub(crate) may_have_deltas: bool,
     /// Whether a full garbage collection follows each successful snapshot.
-    pub(crate) gc_after_snapshot: bool,
+    pub(crate) heap_gc_after_snapshot: bool,
     /// Notified whenever a snapshot is written or fails.
-    pub(crate) attempt_finished: Arc<Notify>,
-    pub(crate) replicas: BTreeMap<u32, SharedReplica>,
+    pub(crate) attempt_done_notify: Arc<Notify>,
+    pub(crate) replica_states: BTreeMap<u32, SharedReplica>,
     pub(crate) jobs: Mailbox<SnapshotJob>,
     pub(crate) driver_inbox: Mailbox<DriverInput>,
 }
@@ -89,7 +89,7 @@ impl Snapshotter {
             for job in batch.drain(..) {
                 match job {
                     SnapshotJob::Take { group } => {
-                        let input = self.take_and_report(group).await;
+                        let input = self.attempt_snapshot(group).await;
                         let _ = self.driver_inbox.push(input);
                     }
                     SnapshotJob::RemoveOld { group, before_index } => {
@@ -100,13 +100,13 @@ impl Snapshotter {
         }
     }
 
-    async fn take_and_report(&self, group: u32) -> DriverInput {
+    async fn attempt_snapshot(&self, group: u32) -> DriverInput {
         let outcome = self.take_snapshot(group).await;
-        if self.gc_after_snapshot && outcome.is_ok() {
+        if self.heap_gc_after_snapshot && outcome.is_ok() {
             self.host.memory().collect().await;
         }
-        self.replicas[&group].lock().is_writing_snapshot = false;
-        self.attempt_finished.notify_one();
+        self.replica_states[&group].lock().is_writing_snapshot = false;
+        self.attempt_done_notify.notify_one();
         match outcome {
             Ok(taken) => DriverInput::SnapshotTaken(taken),
             Err(error) => {
@@ -118,7 +118,7 @@ impl Snapshotter {
     }
 
     async fn take_snapshot(&self, group: u32) -> io::Result<CompletedSnapshot> {
-        let replica = &self.replicas[&group];
+        let replica = &self.replica_states[&group];
         let started_at = self.host.now();
         let (index, bytes, kind, is_delta) = {
             let replica = replica.lock();
@@ -152,7 +152,7 @@ impl Snapshotter {
             let conf = replica.conf_state.clone();
             (mark, since, encode_snapshot_file(group, mark, &conf, (since, &image)), conf)
         };
-        let (position, since, rope, conf) = self.thread.run(work, capture).await;
+        let (position, since, rope, conf) = self.thread.run_job(work, capture).await;
         let file_len = rope.len();
         let serialized_at = self.host.now();
         let _image = self.reserve_buffer(file_len)?;
@@ -294,12 +294,12 @@ mod tests {
             buffers_whole_image: false,
             incremental: false,
             may_have_deltas: false,
-            gc_after_snapshot: false,
-            attempt_finished: Arc::default(),
+            heap_gc_after_snapshot: false,
+            attempt_done_notify: Arc::default(),
             injected_bugs: InjectedBugs::default(),
             thread: host.thread("snapshot"),
             host,
-            replicas: BTreeMap::from([(1, Arc::new(Mutex::new(replica)))]),
+            replica_states: BTreeMap::from([(1, Arc::new(Mutex::new(replica)))]),
             jobs: Mailbox::new(),
             driver_inbox: Mailbox::new(),
         }
@@ -330,7 +330,7 @@ mod tests {
         let error = poll_once(snapshotter.take_snapshot(1)).unwrap().unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
         assert!(machine.files().is_empty());
-        let mut replica = snapshotter.replicas[&1].lock();
+        let mut replica = snapshotter.replica_states[&1].lock();
         replica.schedule_snapshot_retry(50);
         assert_eq!((replica.is_snapshotting, replica.next_snapshot_index), (false, 12));
     }
@@ -367,10 +367,10 @@ mod tests {
             let machine = TestMachine::new().with_max_allocation(largest);
             let snapshotter = Snapshotter {
                 buffers_whole_image: true,
-                gc_after_snapshot: true,
+                heap_gc_after_snapshot: true,
                 ..test_snapshotter(&machine)
             };
-            let input = poll_once(snapshotter.take_and_report(1)).unwrap();
+            let input = poll_once(snapshotter.attempt_snapshot(1)).unwrap();
             assert_eq!(
                 matches!(input, DriverInput::SnapshotTaken(_)),
                 largest == SNAPSHOT_BUFFER_BYTES
@@ -384,7 +384,7 @@ mod tests {
                 (machine.memory_used().0, machine.event_names().pop().unwrap().as_str()),
                 (0, last_event)
             );
-            assert!(!snapshotter.replicas[&1].lock().is_writing_snapshot);
+            assert!(!snapshotter.replica_states[&1].lock().is_writing_snapshot);
         }
     }
 
@@ -438,7 +438,7 @@ mod tests {
         let snapshotter =
             Snapshotter { incremental: true, may_have_deltas: true, ..test_snapshotter(machine) };
         {
-            let mut replica = snapshotter.replicas[&1].lock();
+            let mut replica = snapshotter.replica_states[&1].lock();
             (replica.state_machine, replica.applied_position) =
                 (Box::new(keys.clone()), LogPosition::START);
         }
@@ -452,7 +452,7 @@ mod tests {
         value: u8,
     ) -> Option<LogPosition> {
         {
-            let mut replica = snapshotter.replicas[&1].lock();
+            let mut replica = snapshotter.replica_states[&1].lock();
             for key in keys {
                 let index = replica.applied_position.index + 1;
                 replica.state_machine.apply(index, 1, &vec![*key].into(), &vec![value].into());

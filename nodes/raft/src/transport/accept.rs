@@ -41,7 +41,7 @@ pub(crate) struct PeerAcceptor {
     /// Whether frame checksums are verified.
     pub(crate) checksum_mode: ChecksumMode,
     pub(crate) config: Config,
-    pub(crate) replicas: BTreeMap<u32, SharedReplica>,
+    pub(crate) replica_states: BTreeMap<u32, SharedReplica>,
     pub(crate) driver_inbox: Mailbox<DriverInput>,
     /// The tasks of open connections by connection id. They are cancelled at shutdown.
     pub(crate) connection_tasks: Mutex<BTreeMap<u64, Task>>,
@@ -77,7 +77,7 @@ impl PeerAcceptor {
     ) -> io::Result<()> {
         if self.config.restore_form == SnapshotBuffering::Whole {
             let claim = reserve_restore_memory(&self.host, (group, index), bytes)?;
-            self.replicas[&group].lock().restore_memory = Some(claim);
+            self.replica_states[&group].lock().restore_memory = Some(claim);
         }
         Ok(())
     }
@@ -229,7 +229,7 @@ mod tests {
             group_ids: vec![1],
             checksum_mode: ChecksumMode::Verify,
             config: Config { body_limit: Size(body_limit), ..Config::default() },
-            replicas: BTreeMap::new(),
+            replica_states: BTreeMap::new(),
             driver_inbox: Mailbox::new(),
             connection_tasks: Mutex::default(),
             current_connection_ids: Mutex::default(),

@@ -16,7 +16,7 @@ use host::{Chunks, IoClass};
 use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::proto;
-use crate::chain::{CRC_PREFIX_LEN, body_crc};
+use crate::chain::{BODY_CRC_LEN, body_crc};
 use crate::members::{decode_change, is_conf_change};
 use crate::rope::{LittleEndianReader, RopeReader};
 use crate::wal::codec::MAX_RECORD_CONTEXT_LEN;
@@ -208,7 +208,7 @@ fn check_consecutive_entries(message: &Message) -> Result<(), InvalidFrame> {
 /// Checks that the entry could be read back unchanged from the log.
 fn check_entry_is_storable(entry: &Entry, checksums: ChecksumMode) -> Result<(), InvalidFrame> {
     let context = entry.context.len();
-    if context > MAX_RECORD_CONTEXT_LEN || (1..CRC_PREFIX_LEN).contains(&context) {
+    if context > MAX_RECORD_CONTEXT_LEN || (1..BODY_CRC_LEN).contains(&context) {
         return Err(InvalidFrame("entry context is too long or truncated"));
     }
     if is_conf_change(entry) && decode_change(entry).is_none() {
@@ -226,7 +226,7 @@ fn check_entry_is_storable(entry: &Entry, checksums: ChecksumMode) -> Result<(),
 }
 
 /// Encodes the number `extra` and a single message without entries. Used to announce a snapshot.
-pub(crate) fn encode_announcement(group: u32, message: Message, extra: u64) -> Chunks {
+pub(crate) fn encode_snapshot_announcement(group: u32, message: Message, extra: u64) -> Chunks {
     let mut out = BytesMut::with_capacity(8);
     out.put_u64_le(extra);
     let mut once = Some(GroupMessage { group, message }).into_iter();
@@ -235,8 +235,8 @@ pub(crate) fn encode_announcement(group: u32, message: Message, extra: u64) -> C
     data
 }
 
-/// Decodes the output of `encode_announcement`.
-pub(crate) fn decode_announcement(frame: &Chunks) -> Option<(GroupMessage, u64)> {
+/// Decodes the output of `encode_snapshot_announcement`.
+pub(crate) fn decode_snapshot_announcement(frame: &Chunks) -> Option<(GroupMessage, u64)> {
     if frame.len() < 8 {
         return None;
     }

@@ -4,7 +4,7 @@ use super::*;
 use proptest::prelude::*;
 use raft::eraftpb::{Entry, EntryType};
 
-fn append_message(group: u32, lens: &[usize]) -> GroupMessage {
+fn test_append_message(group: u32, lens: &[usize]) -> GroupMessage {
     let mut message = Message::default();
     message.set_msg_type(MessageType::MsgAppend);
     (message.from, message.to, message.term, message.index) = (1, 2, 7, 41);
@@ -23,7 +23,7 @@ fn append_message(group: u32, lens: &[usize]) -> GroupMessage {
     GroupMessage { group, message }
 }
 
-fn heartbeat_message() -> GroupMessage {
+fn test_heartbeat_message() -> GroupMessage {
     let mut message = Message::default();
     message.set_msg_type(MessageType::MsgHeartbeat);
     message.to = 3;
@@ -37,7 +37,7 @@ fn decode_frame_to_vec(frame: &Chunks) -> Result<Vec<GroupMessage>, InvalidFrame
 
 #[test]
 fn bodies_are_shared_not_copied() {
-    let sent = append_message(4, &[100_000]);
+    let sent = test_append_message(4, &[100_000]);
     let body = sent.message.entries[0].data.clone();
     let frame = encode_frame(&mut Some(sent).into_iter(), |_| true);
     let got = decode_frame_to_vec(&frame.data).unwrap();
@@ -49,14 +49,23 @@ fn frame_with_any_append_has_append_class() {
     let frame = |messages: Vec<GroupMessage>| {
         encode_frame(&mut messages.into_iter(), |_| true).traffic_class
     };
-    assert_eq!(frame(vec![heartbeat_message(), heartbeat_message()]), IoClass("heartbeat"));
-    assert_eq!(frame(vec![heartbeat_message(), append_message(1, &[])]), IoClass("append"));
-    assert_eq!(frame(vec![append_message(1, &[3]), heartbeat_message()]), IoClass("append"));
+    assert_eq!(
+        frame(vec![test_heartbeat_message(), test_heartbeat_message()]),
+        IoClass("heartbeat")
+    );
+    assert_eq!(
+        frame(vec![test_heartbeat_message(), test_append_message(1, &[])]),
+        IoClass("append")
+    );
+    assert_eq!(
+        frame(vec![test_append_message(1, &[3]), test_heartbeat_message()]),
+        IoClass("append")
+    );
 }
 
 /// Applies `change` to a valid append message and returns the result of decoding it.
 fn decode_modified_append(change: impl FnOnce(&mut Message)) -> Result<(), InvalidFrame> {
-    let mut envelope = append_message(1, &[10, 20, 30]);
+    let mut envelope = test_append_message(1, &[10, 20, 30]);
     change(&mut envelope.message);
     decode_frame_to_vec(&encode_frame(&mut Some(envelope).into_iter(), |_| true).data).map(drop)
 }
@@ -96,7 +105,7 @@ proptest! {
         ),
         split in any::<bool>(),
     ) {
-        let sent: Vec<GroupMessage> = shapes.iter().map(|(group, lens)| append_message(*group, lens)).collect();
+        let sent: Vec<GroupMessage> = shapes.iter().map(|(group, lens)| test_append_message(*group, lens)).collect();
         let frame = encode_frame(&mut sent.clone().into_iter(), |_| true);
         let mut data = frame.data;
         if split {
@@ -112,14 +121,14 @@ proptest! {
         bytes in prop::collection::vec(any::<u8>(), 0..200),
     ) {
         let _ = decode_frame(&Chunks::from(bytes.clone()), ChecksumMode::Ignore, drop);
-        let _ = decode_announcement(&Chunks::from(bytes));
+        let _ = decode_snapshot_announcement(&Chunks::from(bytes));
     }
 
     #[test]
     fn corruption_is_detected_without_panic(
         at in any::<prop::sample::Index>(), flip in 1u8.., cut in any::<prop::sample::Index>(),
     ) {
-        let frame = encode_frame(&mut vec![append_message(1, &[10, 300]), heartbeat_message()].into_iter(), |_| true);
+        let frame = encode_frame(&mut vec![test_append_message(1, &[10, 300]), test_heartbeat_message()].into_iter(), |_| true);
         let mut bytes = frame.data.to_bytes().to_vec();
         let at = at.index(bytes.len());
         bytes[at] ^= flip;

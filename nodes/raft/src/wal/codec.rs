@@ -243,11 +243,11 @@ pub(crate) fn decode_record(
     reader: &mut RopeReader<'_>,
     salt: u32,
 ) -> Result<Option<WalRecord>, WalRecordError> {
-    decode_record_with(reader, salt, true)
+    decode_record_maybe_verify(reader, salt, true)
 }
 
 /// Like `decode_record`, but checks the body checksum only if `verify` is set.
-pub(crate) fn decode_record_with(
+pub(crate) fn decode_record_maybe_verify(
     reader: &mut RopeReader<'_>,
     salt: u32,
     verify: bool,

@@ -23,7 +23,7 @@ pub(crate) enum FsyncUrgency {
     /// Together with the next batch that needs an fsync.
     WithNextFsync,
     /// On the regular fsync schedule for entries.
-    Scheduled,
+    OnSchedule,
     /// Immediately, because the batch records a vote or a snapshot that replaces the log.
     Now,
 }
@@ -289,7 +289,7 @@ mod tests {
         let mut rolled = 0;
         for index in 1..=10 {
             let place = layout.add_entry(1, &test_entry(index), index);
-            layout.close_batch(FsyncUrgency::Scheduled);
+            layout.close_batch(FsyncUrgency::OnSchedule);
             assert_eq!(layout.last_batch_seq(), index);
             assert!(place.end_offset <= 1000);
             rolled += layout.unreported_rolls.drain(..).count();
@@ -309,7 +309,7 @@ mod tests {
             let hard = HardState { commit, ..HardState::default() };
             layout.add_entry(1, &Entry { data: vec![1; 900].into(), ..test_entry(commit) }, commit);
             layout.add_hard_state(1, &hard);
-            layout.close_batch(FsyncUrgency::Scheduled);
+            layout.close_batch(FsyncUrgency::OnSchedule);
         }
         let begins = layout.pending_jobs.iter().filter_map(|job| match job {
             WalJob::RollSegment { data, .. } => Some(data),
@@ -350,7 +350,7 @@ mod tests {
                     places.push((index, layout.add_entry(1, &entry, index)));
                 }
                 layout.add_hard_state(1, &HardState { commit: index, ..HardState::default() });
-                layout.close_batch(FsyncUrgency::Scheduled);
+                layout.close_batch(FsyncUrgency::OnSchedule);
             }
             let mut files: BTreeMap<u64, Chunks> = BTreeMap::new();
             for job in &layout.pending_jobs {

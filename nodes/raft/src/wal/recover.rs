@@ -16,8 +16,8 @@ use host::{Chunks, Disk, File, OpenMode};
 use raft::eraftpb::{ConfState, HardState};
 
 use super::codec::{
-    WalOwner, WalRecord, WalRecordError, decode_record, decode_record_with, known_durable_len,
-    was_offset_durable,
+    WalOwner, WalRecord, WalRecordError, decode_record, decode_record_maybe_verify,
+    known_durable_len, was_offset_durable,
 };
 use super::layout::{CarriedGroupState, SegmentMeta, WalLayout};
 use super::{TEMP_SEGMENT_PATH, WAL_IO_CLASS};
@@ -46,7 +46,7 @@ struct GroupReplay {
     hard_state: HardState,
     snapshot_mark: Option<(LogPosition, ConfState)>,
     /// For the injected bug `replaced_end_returns`: the entries that followed an overwritten entry.
-    overwritten_suffix: Option<VecDeque<StoredEntry>>,
+    stashed_suffix: Option<VecDeque<StoredEntry>>,
 }
 
 impl GroupReplay {
@@ -69,7 +69,7 @@ impl GroupReplay {
             self.stored_entries.clear();
             (self.position_before_first, self.first_index) = (None, index);
         }
-        self.keep_entries_after(index);
+        self.stash_suffix_after(index);
         self.stored_entries.truncate((index - self.first_index) as usize);
         let before = match self.stored_entries.back() {
             Some(slot) => Some(slot.chain_hash),
@@ -84,8 +84,8 @@ impl GroupReplay {
 
     /// Injected bug: keeps the entries after `index`, so that an entry overwrites only its own
     /// index, as if the log were a map.
-    fn keep_entries_after(&mut self, index: u64) {
-        let Some(replaced) = &mut self.overwritten_suffix else { return };
+    fn stash_suffix_after(&mut self, index: u64) {
+        let Some(replaced) = &mut self.stashed_suffix else { return };
         replaced.retain(|slot| slot.entry.index > index);
         let split = self.stored_entries.partition_point(|slot| slot.entry.index <= index);
         if split < self.stored_entries.len() {
@@ -109,7 +109,7 @@ impl GroupReplay {
     }
 
     fn into_log_store(mut self, initial_conf: &ConfState) -> Result<LogStore, String> {
-        let mut replaced = self.overwritten_suffix.take().unwrap_or_default();
+        let mut replaced = self.stashed_suffix.take().unwrap_or_default();
         if replaced.front().is_some_and(|slot| slot.entry.index == self.last_index() + 1) {
             self.stored_entries.append(&mut replaced);
         }
@@ -219,7 +219,7 @@ pub(crate) async fn recover_wal(
     plants: InjectedBugs,
 ) -> io::Result<RecoveredWal> {
     let new_replay = || GroupReplay {
-        overwritten_suffix: plants.replaced_end_returns.then(VecDeque::new),
+        stashed_suffix: plants.replaced_end_returns.then(VecDeque::new),
         ..GroupReplay::default()
     };
     let mut replay: BTreeMap<u32, GroupReplay> =
@@ -346,7 +346,8 @@ fn replay_segment(
     loop {
         let offset = reader.position();
         let with_offset = |error| (offset, error);
-        let Some(record) = decode_record_with(&mut reader, salt, verify).map_err(with_offset)?
+        let Some(record) =
+            decode_record_maybe_verify(&mut reader, salt, verify).map_err(with_offset)?
         else {
             return Ok(());
         };

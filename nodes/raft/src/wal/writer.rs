@@ -289,7 +289,7 @@ impl WalWriter {
         self.queue_append(pending);
         match urgent {
             FsyncUrgency::WithNextFsync => {}
-            FsyncUrgency::Scheduled => {
+            FsyncUrgency::OnSchedule => {
                 self.fsync_due_at = self.fsync_due_at.or_else(|| Some(self.next_fsync_time()))
             }
             FsyncUrgency::Now => self.fsync_due_at = Some(self.host.now()),
@@ -311,7 +311,7 @@ impl WalWriter {
         let mut notified = false;
         loop {
             let thread = self.thread.clone();
-            match thread.block(self.run_steps()).await {
+            match thread.block_on(self.run_steps()).await {
                 Ok(()) => break,
                 Err(error) if !is_disk_full(&error) => return Err(error),
                 // Do not wait for an operator during shutdown. The unwritten batches were never
@@ -324,7 +324,7 @@ impl WalWriter {
             match full_since {
                 None => {
                     full_since = Some(clock.now());
-                    let segment = self.blocked_segment();
+                    let segment = self.segment_awaiting_space();
                     self.host.emit(RaftEvent::DiskFull { group: 0, segment });
                 }
                 Some(since) if !notified && clock.now().since(since) >= self.disk_full_timeout => {
@@ -343,7 +343,7 @@ impl WalWriter {
         Ok(true)
     }
 
-    fn blocked_segment(&self) -> u64 {
+    fn segment_awaiting_space(&self) -> u64 {
         match self.pending_steps.front() {
             Some(WalDiskStep::StartSegment { segment, .. }) => *segment,
             _ => self.open_segment.as_ref().map_or(0, |open| open.segment),

@@ -38,7 +38,7 @@ fn append_batches(recovered: RecoveredWal, count: u64) -> (WalLayout, Vec<WalJob
         let chain = log.append(entry);
         let place = layout.add_entry(1, &log.stored_entry(index).expect("appended").entry, chain);
         layout.add_hard_state(1, &HardState { term: 1, commit: index - 1, ..HardState::default() });
-        layout.close_batch(FsyncUrgency::Scheduled);
+        layout.close_batch(FsyncUrgency::OnSchedule);
         log.set_wal_location(index, place);
     }
     let jobs = std::mem::take(&mut layout.pending_jobs);
@@ -293,7 +293,7 @@ fn new_segment_jobs(machine: &TestMachine, count: u64, last: FsyncUrgency) -> Ve
 #[test]
 fn entries_are_fsynced_at_multiples_of_the_interval() {
     let machine = TestMachine::new();
-    let jobs = new_segment_jobs(&machine, 4, FsyncUrgency::Scheduled);
+    let jobs = new_segment_jobs(&machine, 4, FsyncUrgency::OnSchedule);
     machine.set_now(1_000_000);
     let policy = FsyncPolicy {
         interval: FSYNC_INTERVAL,
@@ -340,7 +340,7 @@ fn vote_is_fsynced_immediately() {
 #[test]
 fn background_fsync_follows_written_report() {
     let machine = TestMachine::new();
-    let jobs = new_segment_jobs(&machine, 2, FsyncUrgency::Scheduled);
+    let jobs = new_segment_jobs(&machine, 2, FsyncUrgency::OnSchedule);
     let policy = FsyncPolicy {
         interval: FSYNC_INTERVAL,
         ack_mode: WalAckMode::AfterWrite,
@@ -368,7 +368,7 @@ fn background_fsync_follows_written_report() {
 fn failed_background_fsync_stops_node() {
     // The one successful fsync is for the segment header.
     let machine = TestMachine::new().with_good_syncs(1);
-    let jobs = new_segment_jobs(&machine, 2, FsyncUrgency::Scheduled);
+    let jobs = new_segment_jobs(&machine, 2, FsyncUrgency::OnSchedule);
     let policy = FsyncPolicy {
         interval: FSYNC_INTERVAL,
         ack_mode: WalAckMode::AfterWrite,

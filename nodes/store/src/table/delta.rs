@@ -19,7 +19,7 @@ use crate::command::MAX_KEY_LEN;
 use crate::session::{self, SessionTable};
 
 /// The size of a delta's header in bytes.
-const DELTA_HEADER_LEN: u64 = 40;
+const DELTA_SNAPSHOT_HEADER_LEN: u64 = 40;
 
 impl KvTable {
     /// Makes the current index the earliest base for deltas, and forgets the keys deleted so far.
@@ -61,7 +61,7 @@ impl KvTable {
     /// unusable.
     pub(crate) fn apply_delta(&mut self, delta: &Chunks) -> Option<()> {
         let mut reader = RopeReader::new(delta);
-        let head = reader.take(DELTA_HEADER_LEN)?;
+        let head = reader.take(DELTA_SNAPSHOT_HEADER_LEN)?;
         let mut n = LittleEndianReader(&head);
         let count = parse_item_count(n.u64()?)?;
         let index = n.u64()?;

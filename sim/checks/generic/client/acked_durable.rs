@@ -27,10 +27,10 @@ use seed::event::{ClientEvent, OpOutcome};
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "every acknowledged write can be read back after the final fault (by default, all hosts lose \
      power)",
     |argument| ClientKindDispatch::<AckedDurable>::make_check(argument, HistoryLevel::Durable),
@@ -74,7 +74,7 @@ struct KeyWrites {
     /// The number of acknowledged writes.
     ack_count: u64,
     /// Whether a client read the key back, or tried to.
-    is_read_back: bool,
+    was_read_back_attempted: bool,
 }
 
 /// Tracks the acknowledged and possible writes of every key.
@@ -222,7 +222,7 @@ impl Check for AckedDurable {
         if let ClientEvent::ReadBack { key, .. } | ClientEvent::ReadBackFailed { key, .. } = event
             && let Some(key) = self.keys.get_mut(key)
         {
-            key.is_read_back = true;
+            key.was_read_back_attempted = true;
         }
         let result = match event {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
@@ -254,13 +254,15 @@ impl Check for AckedDurable {
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
         let acknowledged = self.keys.values().map(|key| key.ack_count).sum();
         let read = self.keys.iter().filter(|(name, key)| {
-            key.is_read_back && !self.excused_unreadable_keys.contains(*name)
+            key.was_read_back_attempted && !self.excused_unreadable_keys.contains(*name)
         });
         let evidence = CheckEvidence::default()
             .with_count(acknowledged, "writes acknowledged")
             .with_count(read.map(|(_, key)| key.ack_count).sum(), "read back");
-        let Some((name, _)) =
-            self.keys.iter().find(|(_, key)| key.newest_acked.is_some() && !key.is_read_back)
+        let Some((name, _)) = self
+            .keys
+            .iter()
+            .find(|(_, key)| key.newest_acked.is_some() && !key.was_read_back_attempted)
         else {
             return evidence;
         };
@@ -289,7 +291,7 @@ mod tests {
     use super::*;
 
     /// Key `k` with op 1 acknowledged as version 5, op 2 unknown, op 3 failed.
-    fn check_with_three_writes() -> AckedDurable {
+    fn fixture_with_three_writes() -> AckedDurable {
         let mut check = AckedDurable::default();
         for op in 1..=3 {
             check.on_invoke((9, op), "k", WriteEffect::Put(op));
@@ -307,7 +309,7 @@ mod tests {
 
     #[test]
     fn acked_or_newer_version_may_be_read() {
-        let check = check_with_three_writes();
+        let check = fixture_with_three_writes();
         check.check_read("k", Some((5, 1))).unwrap();
         check.check_read("k", Some((6, 2))).unwrap();
         check.check_read("other", None).unwrap();
@@ -316,7 +318,7 @@ mod tests {
 
     #[test]
     fn newest_version_counts_regardless_of_ack_order() {
-        let mut check = check_with_three_writes();
+        let mut check = fixture_with_three_writes();
         check.on_invoke((8, 1), "k", WriteEffect::Put(1 << 32 | 1));
         check.on_return((8, 1), OpOutcome::Ok, 4).unwrap();
         assert!(check.check_read("k", Some((4, 1 << 32 | 1))).is_err());
@@ -325,7 +327,7 @@ mod tests {
 
     #[test]
     fn every_form_of_loss_is_detected() {
-        let check = check_with_three_writes();
+        let check = fixture_with_three_writes();
         let missing = check.check_read("k", None).unwrap_err();
         assert_eq!(missing, "k, acknowledged as version 5, is missing");
         let older = check.check_read("k", Some((4, 1))).unwrap_err();
@@ -337,7 +339,7 @@ mod tests {
 
     #[test]
     fn unwritten_and_failed_values_are_violations() {
-        let check = check_with_three_writes();
+        let check = fixture_with_three_writes();
         assert!(check.check_read("k", Some((6, 3))).unwrap_err().contains("client 0, op 3"));
         assert!(check.check_read("k", Some((6, 77))).is_err());
         assert!(check.check_read("other", Some((1, 1))).is_err());
@@ -345,10 +347,10 @@ mod tests {
 
     #[test]
     fn two_writes_with_one_version_are_a_violation() {
-        let mut check = check_with_three_writes();
+        let mut check = fixture_with_three_writes();
         check.on_invoke((8, 1), "k", WriteEffect::Put(1 << 32 | 1));
         assert!(check.on_return((8, 1), OpOutcome::Ok, 5).is_err());
-        let mut check = check_with_three_writes();
+        let mut check = fixture_with_three_writes();
         check.on_invoke((8, 1), "k", WriteEffect::Delete);
         let text = check.on_return((8, 1), OpOutcome::Ok, 5).unwrap_err();
         assert!(text.ends_with("and a delete were both acknowledged as version 5 of k"), "{text}");
@@ -356,7 +358,7 @@ mod tests {
 
     #[test]
     fn value_with_unexpected_version_is_a_violation() {
-        let text = check_with_three_writes().check_read("k", Some((9, 1))).unwrap_err();
+        let text = fixture_with_three_writes().check_read("k", Some((9, 1))).unwrap_err();
         assert_eq!(
             text,
             "k reads as the value of client 0, op 1 in version 9, but that value was \
@@ -366,7 +368,7 @@ mod tests {
 
     #[test]
     fn deleted_key_may_be_missing_but_must_not_reappear() {
-        let mut check = check_with_three_writes();
+        let mut check = fixture_with_three_writes();
         record_delete(&mut check, 4, OpOutcome::Ok, 7);
         check.check_read("k", None).unwrap();
         check.check_read("k", Some((8, 2))).expect("op 2 may have taken effect after the delete");
@@ -381,20 +383,20 @@ mod tests {
     #[test]
     fn delete_with_unknown_outcome_excuses_missing_key() {
         for end in [OpOutcome::Unknown, OpOutcome::Ok, OpOutcome::Fail] {
-            let mut check = check_with_three_writes();
+            let mut check = fixture_with_three_writes();
             record_delete(&mut check, 4, end, if end == OpOutcome::Ok { 4 } else { 0 });
             check.check_read("k", Some((5, 1))).unwrap();
             let missing = check.check_read("k", None);
             assert_eq!(missing.is_ok(), end == OpOutcome::Unknown, "{end:?}");
         }
-        let mut check = check_with_three_writes();
+        let mut check = fixture_with_three_writes();
         check.on_invoke((9, 4), "k", WriteEffect::Delete);
         check.check_read("k", None).expect("the delete is in flight");
     }
 
     #[test]
     fn write_after_delete_must_be_durable() {
-        let mut check = check_with_three_writes();
+        let mut check = fixture_with_three_writes();
         record_delete(&mut check, 4, OpOutcome::Ok, 7);
         check.on_invoke((9, 5), "k", WriteEffect::Put(5));
         check.on_return((9, 5), OpOutcome::Ok, 8).unwrap();

@@ -5,11 +5,11 @@
 use seed::check::Check;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{always_check, reject_argument};
+use crate::common::entry::{define_invariant, reject_argument};
 use crate::generic::client::history::{HistoryCheck, HistoryLevel};
 
 pub const DEFINITION: CheckDefinition =
-    always_check("the operations that clients print satisfy `check.consistency`", make_check);
+    define_invariant("the operations that clients print satisfy `check.consistency`", make_check);
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     reject_argument(argument)?;

@@ -19,12 +19,12 @@ use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::eventually_check;
+use crate::common::entry::define_liveness_check;
 
 /// The fewest acknowledgements that give a meaningful baseline.
 const MIN_BASELINE_ACKS: u64 = 20;
 
-pub const DEFINITION: CheckDefinition = eventually_check(
+pub const DEFINITION: CheckDefinition = define_liveness_check(
     "in the second half of the recovery, acknowledgements per second reach at least the \
      percentage in parentheses of their rate before the first fault; measures goodput_calm \
      (before the fault), goodput_end (in the recovery) and goodput_ratio (goodput_end / \
@@ -184,7 +184,7 @@ mod tests {
     /// A run whose load starts at 1 s, with a fault at 3 s, the heal at 5 s and the end at 9 s. It
     /// has `baseline` acknowledgements per second before the fault, and `recovered` in the last two
     /// seconds.
-    fn check_with_ack_rates(baseline: u64, recovered: u64) -> (GoodputRecovery, PhaseTimes) {
+    fn fixture_with_ack_rates(baseline: u64, recovered: u64) -> (GoodputRecovery, PhaseTimes) {
         let required_ratio = Ratio(900_000);
         let mut check = GoodputRecovery {
             required_ratio,
@@ -236,9 +236,9 @@ mod tests {
 
     #[test]
     fn goodput_below_threshold_is_a_violation() {
-        let (check, instants) = check_with_ack_rates(100, 90);
+        let (check, instants) = fixture_with_ack_rates(100, 90);
         assert_eq!(check.describe_shortfall(instants), None);
-        let (check, instants) = check_with_ack_rates(100, 89);
+        let (check, instants) = fixture_with_ack_rates(100, 89);
         assert_eq!(
             check.describe_shortfall(instants).expect("goodput is below the threshold"),
             "goodput did not return to 90% of its rate before the first fault (100.000 \
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn comparison_requires_baseline_fault_and_recovery() {
-        let (mut check, instants) = check_with_ack_rates(9, 1);
+        let (mut check, instants) = fixture_with_ack_rates(9, 1);
         assert_eq!(check.rates(instants), None, "18 acknowledgements");
         check.baseline_acks = 20;
         assert!(check.describe_shortfall(instants).is_some());

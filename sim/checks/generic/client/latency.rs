@@ -23,12 +23,12 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 use crate::optional::producer::{self, ProducerEvent};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures clients: write_p50, write_p99, write_max, write_mean, read_p50, read_p99 (latency \
      from request to acknowledgement); write_q1_mean, write_q2_mean, write_q3_mean, \
      write_q4_mean (mean latency of each consecutive quarter of the acknowledged writes); \
@@ -94,12 +94,12 @@ impl WriteOutageTracker {
         self.writes_in_flight > 0 || self.queued_records > 0
     }
 
-    fn enqueue(&mut self, at: Time, records: u64) {
+    fn on_records_queued(&mut self, at: Time, records: u64) {
         self.queued_records += records;
         self.current_started_at.get_or_insert(at);
     }
 
-    fn dequeue(&mut self, records: u64) {
+    fn on_records_dequeued(&mut self, records: u64) {
         self.queued_records = self.queued_records.saturating_sub(records);
     }
 
@@ -140,7 +140,7 @@ fn quarter_means(samples: &[Time]) -> Option<[Time; 4]> {
 
 /// Returns the mean of each quarter as a metric, and the ratio of the last to the first in
 /// thousandths.
-fn write_trend_metrics(samples: &[Time]) -> Vec<Measure> {
+fn latency_trend_metrics(samples: &[Time]) -> Vec<Measure> {
     let Some(means) = quarter_means(samples) else { return Vec::new() };
     let names = ["write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean"];
     let time = |(name, value)| Measure { name, value, unit: MetricUnit::Time };
@@ -196,7 +196,7 @@ impl LatencyMetrics {
             unit: MetricUnit::Time,
         }));
         out.extend(quantile_metrics(&self.read_latencies, &[("read_p50", 500), ("read_p99", 990)]));
-        out.extend(write_trend_metrics(&self.write_latencies));
+        out.extend(latency_trend_metrics(&self.write_latencies));
         let began = self.load_began_at.unwrap_or(now);
         let duration = self.load_ended_at.unwrap_or(now) - began;
         let completed = self.acks + self.failures + self.unknown_outcomes;
@@ -232,7 +232,7 @@ impl Check for LatencyMetrics {
         match fact.get() {
             Some(ClientEvent::Invoked { op, kind, value, .. }) => {
                 if *kind == "produce" {
-                    self.outage.dequeue(*value);
+                    self.outage.on_records_dequeued(*value);
                 }
                 self.on_invoke(fact.at, (fact.host, *op), kind);
             }
@@ -244,9 +244,9 @@ impl Check for LatencyMetrics {
             None if ends_load(fact, view) => self.load_ended_at = Some(fact.at),
             None => {
                 if let Some(count) = producer::submitted_record_count(fact) {
-                    self.outage.enqueue(fact.at, count);
+                    self.outage.on_records_queued(fact.at, count);
                 } else if let Some(count) = producer::dropped_record_count(fact) {
-                    self.outage.dequeue(count);
+                    self.outage.on_records_dequeued(count);
                 }
             }
         }
@@ -346,12 +346,12 @@ mod tests {
     #[test]
     fn queued_records_count_as_pending_writes() {
         let mut outage = WriteOutageTracker::default();
-        outage.enqueue(100, 5);
-        outage.dequeue(2);
+        outage.on_records_queued(100, 5);
+        outage.on_records_dequeued(2);
         outage.on_invoke(110);
         outage.on_return(120, true);
         assert_eq!(outage.longest_until(1_000), Some(880), "three records are still queued");
-        outage.dequeue(3);
+        outage.on_records_dequeued(3);
         outage.on_invoke(500);
         outage.on_return(510, true);
         assert_eq!(outage.longest_until(1_000), Some(390));

@@ -24,10 +24,10 @@ use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "for each key, some sequential order of its operations respects real time and explains \
      every response",
     |argument| ClientKindDispatch::<Linearizable>::make_check(argument, HistoryLevel::Linearizable),
@@ -341,7 +341,7 @@ mod tests {
             self
         }
 
-        fn expect_version(
+        fn set_cas_version(
             &mut self,
             client: usize,
             op: u64,
@@ -429,7 +429,7 @@ mod tests {
             let mut script = LinearizabilityScript::default();
             script.invoke(1, 1, "put").complete(1, 1, OpOutcome::Ok, 5);
             script.invoke(2, 1, "put").complete(2, 1, OpOutcome::Ok, 6);
-            script.invoke(1, 2, "cas").expect_version(1, 2, expected).complete(
+            script.invoke(1, 2, "cas").set_cas_version(1, 2, expected).complete(
                 1,
                 2,
                 OpOutcome::Ok,

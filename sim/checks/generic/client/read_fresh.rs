@@ -24,11 +24,11 @@ use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::always_check;
+use crate::common::entry::define_invariant;
 use crate::common::phase::ends_load;
 use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const DEFINITION: CheckDefinition = always_check(
+pub const DEFINITION: CheckDefinition = define_invariant(
     "no read returns an older version than one that was acknowledged, or returned by another \
      read, before it began",
     |argument| ClientKindDispatch::<ReadFresh>::make_check(argument, HistoryLevel::Linearizable),
@@ -104,7 +104,7 @@ struct ReadFresh {
     /// Reads in flight and their start times.
     reads_in_flight: BTreeMap<OpId, u64>,
     /// The same reads as in `reads_in_flight`, sorted by start time.
-    reads_by_start_time: BTreeSet<(u64, OpId)>,
+    in_flight_reads_by_start: BTreeSet<(u64, OpId)>,
     /// A logical clock that advances whenever a version is observed.
     logical_clock: u64,
 }
@@ -117,12 +117,12 @@ impl ReadFresh {
 
     fn begin_read(&mut self, op: OpId) {
         self.reads_in_flight.insert(op, self.logical_clock);
-        self.reads_by_start_time.insert((self.logical_clock, op));
+        self.in_flight_reads_by_start.insert((self.logical_clock, op));
     }
 
     fn complete_operation(&mut self, op: OpId, end: OpOutcome, version: u64) {
         if let Some(began) = self.reads_in_flight.remove(&op) {
-            self.reads_by_start_time.remove(&(began, op));
+            self.in_flight_reads_by_start.remove(&(began, op));
         }
         let Some((name, is_delete)) = self.writes_in_flight.remove(&op) else { return };
         let source = if is_delete { VersionSource::Deleted } else { VersionSource::Written };
@@ -143,7 +143,7 @@ impl ReadFresh {
     fn raise_floor(&mut self, name: &str, version: u64, source: VersionSource) {
         self.logical_clock += 1;
         let oldest =
-            self.reads_by_start_time.first().map_or(self.logical_clock, |(began, _)| *began);
+            self.in_flight_reads_by_start.first().map_or(self.logical_clock, |(began, _)| *began);
         let floor = VersionFloor { applies_from: self.logical_clock, version, source };
         self.key_versions_mut(name).raise_floor(floor, oldest);
     }
@@ -193,7 +193,7 @@ impl ReadFresh {
     /// Forgets the reads in flight, which will not complete after the load phase.
     fn forget_reads_in_flight(&mut self) {
         self.reads_in_flight.clear();
-        self.reads_by_start_time.clear();
+        self.in_flight_reads_by_start.clear();
     }
 }
 
@@ -251,7 +251,7 @@ mod tests {
     }
 
     /// Returns a check in which key `k` was acknowledged at version 5 before a read began.
-    fn with_pending_read() -> ReadFresh {
+    fn fixture_with_pending_read() -> ReadFresh {
         let mut check = ReadFresh::default();
         record_acked_write(&mut check, (8, 1), 5);
         check.begin_read(READ_OP_ID);
@@ -261,25 +261,25 @@ mod tests {
     #[test]
     fn acknowledged_or_newer_version_passes() {
         for version in [5, 6, 90] {
-            with_pending_read().check_read(READ_OP_ID, "k", Some(version)).unwrap();
+            fixture_with_pending_read().check_read(READ_OP_ID, "k", Some(version)).unwrap();
         }
-        with_pending_read().check_read(READ_OP_ID, "other", None).unwrap();
+        fixture_with_pending_read().check_read(READ_OP_ID, "other", None).unwrap();
     }
 
     #[test]
     fn older_version_or_missing_key_fails() {
-        let text = with_pending_read().check_read(READ_OP_ID, "k", Some(4)).unwrap_err();
+        let text = fixture_with_pending_read().check_read(READ_OP_ID, "k", Some(4)).unwrap_err();
         assert_eq!(
             text,
             "found version 4, though version 5 had been acknowledged before the read began"
         );
-        let text = with_pending_read().check_read(READ_OP_ID, "k", None).unwrap_err();
+        let text = fixture_with_pending_read().check_read(READ_OP_ID, "k", None).unwrap_err();
         assert!(text.starts_with("found nothing, though version 5"), "{text}");
     }
 
     #[test]
     fn concurrent_write_does_not_constrain_read() {
-        let mut check = with_pending_read();
+        let mut check = fixture_with_pending_read();
         for version in 6..200 {
             record_acked_write(&mut check, (8, version), version);
         }
@@ -308,19 +308,19 @@ mod tests {
 
     #[test]
     fn key_may_be_missing_after_possible_delete() {
-        let mut in_flight = with_pending_read();
+        let mut in_flight = fixture_with_pending_read();
         in_flight.begin_write((8, 2), "k", true);
         in_flight.check_read(READ_OP_ID, "k", None).unwrap();
-        let mut unknown = with_pending_read();
+        let mut unknown = fixture_with_pending_read();
         record_delete(&mut unknown, (8, 2), OpOutcome::Unknown, 0);
         unknown.check_read(READ_OP_ID, "k", None).unwrap();
-        let mut later = with_pending_read();
+        let mut later = fixture_with_pending_read();
         record_delete(&mut later, (8, 2), OpOutcome::Ok, 6);
         later.check_read(READ_OP_ID, "k", None).unwrap();
-        let mut earlier = with_pending_read();
+        let mut earlier = fixture_with_pending_read();
         record_delete(&mut earlier, (8, 2), OpOutcome::Ok, 4);
         assert!(earlier.check_read(READ_OP_ID, "k", None).is_err());
-        let mut failed = with_pending_read();
+        let mut failed = fixture_with_pending_read();
         record_delete(&mut failed, (8, 2), OpOutcome::Fail, 0);
         assert!(failed.check_read(READ_OP_ID, "k", None).is_err());
     }
@@ -343,7 +343,7 @@ mod tests {
 
     #[test]
     fn write_with_unknown_outcome_constrains_reads_once_observed() {
-        let mut check = with_pending_read();
+        let mut check = fixture_with_pending_read();
         check.begin_write((8, 2), "k", false);
         check.complete_operation((8, 2), OpOutcome::Unknown, 0);
         check.check_read(READ_OP_ID, "k", Some(6)).unwrap();
@@ -356,7 +356,7 @@ mod tests {
 
     #[test]
     fn version_seen_as_deleted_must_not_reappear() {
-        let mut check = with_pending_read();
+        let mut check = fixture_with_pending_read();
         record_delete(&mut check, (8, 2), OpOutcome::Unknown, 0);
         check.check_read(READ_OP_ID, "k", None).unwrap();
         check
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn missing_key_rules_out_only_versions_known_when_the_read_began() {
-        let mut check = with_pending_read();
+        let mut check = fixture_with_pending_read();
         record_acked_write(&mut check, (8, 2), 7);
         record_delete(&mut check, (8, 3), OpOutcome::Unknown, 0);
         check
@@ -383,9 +383,9 @@ mod tests {
 
     #[test]
     fn pending_reads_are_dropped_when_load_ends() {
-        let mut check = with_pending_read();
+        let mut check = fixture_with_pending_read();
         check.forget_reads_in_flight();
         check.check_read(READ_OP_ID, "k", Some(1)).unwrap();
-        assert!(check.reads_by_start_time.is_empty());
+        assert!(check.in_flight_reads_by_start.is_empty());
     }
 }

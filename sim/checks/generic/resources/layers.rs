@@ -11,9 +11,9 @@
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures bytes written per storage layer, as the maximum over all nodes: wal_written_bytes \
      (log files), snapshot_written_bytes (snapshots), disk_write_factor (both, divided by the \
      log bytes)",

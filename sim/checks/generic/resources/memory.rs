@@ -10,9 +10,9 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{make_without_argument, metric_group};
+use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = metric_group(
+pub const DEFINITION: CheckDefinition = define_metric_group(
     "measures memory: heap_max and heap_end (peak and final use of the largest node process), \
      gc_pause_max and gc_pause_total (garbage collection pauses), collections (full \
      collections), oom_kills (out-of-memory kills), allocated_bytes (maximum per node), \

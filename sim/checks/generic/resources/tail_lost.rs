@@ -7,10 +7,10 @@ use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_counter;
-use crate::common::entry::sometimes_check;
+use crate::common::entry::define_coverage_check;
 
 pub const DEFINITION: CheckDefinition =
-    sometimes_check("a power loss discarded bytes that were not fsynced", |a| {
+    define_coverage_check("a power loss discarded bytes that were not fsynced", |a| {
         event_counter::<KernelEvent>(a, is_unsynced_data_loss)
     });
 

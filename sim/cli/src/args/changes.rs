@@ -12,7 +12,7 @@ use super::values::setting;
 
 /// The flags that modify a run.
 #[derive(Clone, Debug, Default, Args)]
-struct RunChangeFlags {
+struct RunOverrideFlags {
     /// Override one or more scenario settings. KEY is a key that `show` prints, or its last part if
     /// that is unique.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
@@ -74,14 +74,14 @@ impl CheckFlags {
 
 /// The [`RunOverrides`] parsed from the flags, with the settings of `--plan` applied.
 #[derive(Clone, Debug, Default)]
-pub struct RunChangeArgs(pub RunOverrides);
+pub struct RunOverrideArgs(pub RunOverrides);
 
-impl From<RunChangeFlags> for RunChangeArgs {
-    fn from(flags: RunChangeFlags) -> RunChangeArgs {
+impl From<RunOverrideFlags> for RunOverrideArgs {
+    fn from(flags: RunOverrideFlags) -> RunOverrideArgs {
         let mut changes = RunOverrides::default();
         changes.settings = flags.sets;
         changes.plan_path = flags.plan;
-        changes.plan_faults_only = flags.faults_only;
+        changes.ignore_plan_settings = flags.faults_only;
         changes.injected_bugs = flags.plants;
         changes.muted_checks = flags.mute;
         changes.interleaving = flags.interleaving;
@@ -93,11 +93,11 @@ impl From<RunChangeFlags> for RunChangeArgs {
             .muted_checks
             .extend(flags.checks.allow_stale_reads.then(|| "linearizable".to_string()));
         changes.merge_plan_settings();
-        RunChangeArgs(changes)
+        RunOverrideArgs(changes)
     }
 }
 
-impl Deref for RunChangeArgs {
+impl Deref for RunOverrideArgs {
     type Target = RunOverrides;
 
     fn deref(&self) -> &RunOverrides {
@@ -105,23 +105,23 @@ impl Deref for RunChangeArgs {
     }
 }
 
-impl Args for RunChangeArgs {
+impl Args for RunOverrideArgs {
     fn augment_args(command: Command) -> Command {
-        RunChangeFlags::augment_args(command)
+        RunOverrideFlags::augment_args(command)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
-        RunChangeFlags::augment_args_for_update(command)
+        RunOverrideFlags::augment_args_for_update(command)
     }
 }
 
-impl FromArgMatches for RunChangeArgs {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<RunChangeArgs, clap::Error> {
-        RunChangeFlags::from_arg_matches(matches).map(RunChangeArgs::from)
+impl FromArgMatches for RunOverrideArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<RunOverrideArgs, clap::Error> {
+        RunOverrideFlags::from_arg_matches(matches).map(RunOverrideArgs::from)
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = RunChangeArgs::from_arg_matches(matches)?;
+        *self = RunOverrideArgs::from_arg_matches(matches)?;
         Ok(())
     }
 }

@@ -31,7 +31,7 @@ pub struct SweepRunnerArgs {
     #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, default_value = "4GiB")]
     pub memory: Size,
     #[command(flatten)]
-    pub tolerance: ToleranceArgs,
+    pub tolerance: InconclusiveLimitArgs,
     /// The wall-clock timeout per seed [default: 60s; 1h for external programs].
     #[arg(long, hide = true, value_parser = host::unit::parse_duration)]
     pub patience: Option<Duration>,
@@ -57,7 +57,7 @@ impl SweepRunnerArgs {
 
 /// Flags that limit how many seeds may be inconclusive.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct ToleranceArgs {
+pub struct InconclusiveLimitArgs {
     /// The fraction of seeds (`1%` or `0.01`) that may have the verdict `unknown` without failing
     /// the sweep.
     #[arg(long, value_name = "FRACTION", value_parser = parse_seed_fraction, default_value = "1%")]
@@ -68,11 +68,11 @@ pub struct ToleranceArgs {
     pub vacuous_max: Ratio,
 }
 
-impl From<ToleranceArgs> for InconclusiveTolerance {
-    fn from(args: ToleranceArgs) -> InconclusiveTolerance {
+impl From<InconclusiveLimitArgs> for InconclusiveTolerance {
+    fn from(args: InconclusiveLimitArgs) -> InconclusiveTolerance {
         let mut tolerance = InconclusiveTolerance::default();
-        tolerance.unknown_max = args.unknown_max;
-        tolerance.vacuous_max = args.vacuous_max;
+        tolerance.unknown_ratio_max = args.unknown_max;
+        tolerance.vacuous_ratio_max = args.vacuous_max;
         tolerance
     }
 }

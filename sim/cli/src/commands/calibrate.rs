@@ -56,7 +56,7 @@ pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Err
     if let Some(path) = &args.out {
         write_atomically(
             path,
-            &calibration::render_profile_toml(&costs, session.registry.program()),
+            &calibration::render_profile_toml(&costs, session.registry.launch_command()),
         )?;
         print_stderr(&format!("costs written to {}\n", path.display()));
     }

@@ -18,7 +18,7 @@ use report::interrupt::InterruptHandler;
 use report::progress::ProgressLine;
 use report::terminal::print_stdout;
 
-use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
+use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
 /// The arguments of `cause`.
 #[derive(Debug, clap::Args)]
@@ -41,7 +41,7 @@ pub struct CauseArgs {
     #[arg(long, value_name = "TIME", default_value = "120s", value_parser = parse_duration)]
     pub budget: Duration,
     #[command(flatten)]
-    pub changes: RunChangeArgs,
+    pub changes: RunOverrideArgs,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: OutputFormat,

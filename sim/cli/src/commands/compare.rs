@@ -87,7 +87,7 @@ pub fn cmd_compare(session: &Session, args: &CompareArgs) -> Result<i32, Error> 
         profile: args.profile.clone(),
         load: args.load.into(),
         system: args.system,
-        current_settings: args.now.clone(),
+        current_member_settings: args.now.clone(),
         runs_per_configuration: args.runs,
         steady_duration: args.steady,
         leader_kills_per_run: args.kills,

@@ -12,7 +12,7 @@ use kernel::session::Session;
 use kernel::trace_file;
 use report::terminal::print_stdout;
 
-use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
+use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
 /// The arguments of `diff`.
 #[derive(Debug, clap::Args)]
@@ -34,7 +34,7 @@ pub struct DiffArgs {
 struct DiffSideArgs {
     what: String,
     #[command(flatten)]
-    changes: RunChangeArgs,
+    changes: RunOverrideArgs,
     #[arg(long, value_enum, default_value = "human")]
     format: OutputFormat,
 }
@@ -125,31 +125,34 @@ fn load_diff_side(session: &Session, run_args: &DiffSideArgs) -> Result<DiffSide
 mod tests {
     use super::*;
 
-    fn split_argv(text: &str) -> Vec<String> {
+    fn split_on_spaces(text: &str) -> Vec<String> {
         text.split(' ').map(str::to_string).collect()
     }
 
     #[test]
     fn options_apply_to_the_preceding_run() {
-        let [a, b] =
-            parse_both_sides(&split_argv("swarm@7 --plant x --set k=v swarm@8 --interleaving=2"))
-                .unwrap();
+        let [a, b] = parse_both_sides(&split_on_spaces(
+            "swarm@7 --plant x --set k=v swarm@8 --interleaving=2",
+        ))
+        .unwrap();
         assert_eq!(
             (a.changes.injected_bugs.clone(), a.changes.settings.len(), a.changes.interleaving),
-            (split_argv("x"), 1, 0)
+            (split_on_spaces("x"), 1, 0)
         );
         assert_eq!((b.what.as_str(), b.changes.interleaving), ("swarm@8", 2));
-        let [a, b] = parse_both_sides(&split_argv("a@1 --set k=v l=w b@1 --set k=v")).unwrap();
+        let [a, b] = parse_both_sides(&split_on_spaces("a@1 --set k=v l=w b@1 --set k=v")).unwrap();
         assert_eq!((a.changes.settings.len(), b.changes.settings.len()), (2, 1));
-        let [a, b] = parse_both_sides(&split_argv("a@1 --allow-stale-reads b@1")).unwrap();
+        let [a, b] = parse_both_sides(&split_on_spaces("a@1 --allow-stale-reads b@1")).unwrap();
         assert_eq!(
             (a.changes.muted_checks.clone(), b.changes.muted_checks.len()),
-            (split_argv("linearizable"), 0)
+            (split_on_spaces("linearizable"), 0)
         );
-        assert!(parse_both_sides(&split_argv("--interleaving 1 a@1 b@2")).is_err());
-        assert!(parse_both_sides(&split_argv("a@1")).unwrap_err().message.contains("two runs"));
+        assert!(parse_both_sides(&split_on_spaces("--interleaving 1 a@1 b@2")).is_err());
         assert!(
-            parse_both_sides(&split_argv("a@1 b@2 --interleavin 1"))
+            parse_both_sides(&split_on_spaces("a@1")).unwrap_err().message.contains("two runs")
+        );
+        assert!(
+            parse_both_sides(&split_on_spaces("a@1 b@2 --interleavin 1"))
                 .unwrap_err()
                 .message
                 .contains("--interleaving")

@@ -6,10 +6,10 @@ use clap::Args;
 use kernel::error::Error;
 use kernel::session::Session;
 use kernel::sweep::SweepEvent;
-use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, summary_json};
+use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
 use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{FindingsArgs, OutputFormat, ToleranceArgs};
+use crate::args::{FindingsArgs, InconclusiveLimitArgs, OutputFormat};
 
 /// The arguments of `merge`.
 #[derive(Debug, Args)]
@@ -21,7 +21,7 @@ pub struct MergeArgs {
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
     #[command(flatten)]
-    pub tolerance: ToleranceArgs,
+    pub tolerance: InconclusiveLimitArgs,
     /// Write a self-contained HTML report of the failures.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
@@ -47,9 +47,9 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     match args.format {
         OutputFormat::Json => {
             SweepSummary(&result)
-                .merge_gap_notes()
+                .describe_merge_gaps()
                 .for_each(|note| print_stderr(&format!("{note}\n")));
-            print_stdout(&summary_json(&result));
+            print_stdout(&render_summary_json_line(&result));
         }
         OutputFormat::Human => print_stdout(&SweepSummary(&result).render()),
     }

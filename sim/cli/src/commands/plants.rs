@@ -50,7 +50,7 @@ pub struct PlantsArgs {
 pub fn cmd_plants(session: &Session, args: &PlantsArgs) -> Result<i32, Error> {
     let config = BugSearchConfig {
         bug_names: args.words.clone(),
-        seeds: args.seeds.clone(),
+        seed_range: args.seeds.clone(),
         time_limit: args.budget,
         shrink_time_limit: args.shrink_budget,
         is_coverage_guided: args.guided,

@@ -10,7 +10,7 @@ use kernel::outcome::exit;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
 use report::terminal::{ColourMode, print_stderr, print_stdout};
-use tune::probe::{EchoServer, HardwareProbe, ProbeConfig, remove_scratch_on_signal};
+use tune::probe::{EchoServer, ProbeConfig, ProbeResult, remove_scratch_on_signal};
 
 use crate::args::OutputFormat;
 use crate::args::machine::{MachineArgs, parse_bounded_duration, parse_rate_arg, parse_value_size};
@@ -73,8 +73,12 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
         return Ok(exit::OK);
     }
     let should_measure = args.dir.is_some() || !args.peers.is_empty();
-    let machine = args.machine.spec();
-    if !should_measure && args.fio.is_none() && args.ping.is_none() && !machine.has_any_option() {
+    let machine_spec = args.machine.spec();
+    if !should_measure
+        && args.fio.is_none()
+        && args.ping.is_none()
+        && !machine_spec.has_any_option()
+    {
         return Err(Error::usage(
             "no input for a profile; give a directory or --peer to measure, or use --fio, \
              --ping, --rtt or --fsync",
@@ -85,7 +89,7 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
     }
     args.out.as_deref().map_or(Ok(()), |path| check_writable(path, "toml"))?;
     let config = ProbeConfig {
-        machine,
+        machine_spec,
         fio_output_file: args.fio.clone(),
         ping_output_file: args.ping.clone(),
         disk_dir: args.dir.clone(),
@@ -95,7 +99,7 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
         record_size: args.value,
         fsyncs_per_sec: args.rate,
     };
-    let mut probe = HardwareProbe::new(session, config)?;
+    let mut probe = ProbeResult::new(session, config)?;
     let interrupted = should_measure && run_probe_measurements(&mut probe, args)?;
     let profile = probe.profile_toml();
     let mut file = args.out.as_deref();
@@ -110,7 +114,7 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
         write_atomically(path, &profile)?;
         print_stderr(&format!("profile written to {}{replaced}\n", path.display()));
     }
-    let program = session.registry.program();
+    let program = session.registry.launch_command();
     match (args.format, file) {
         (OutputFormat::Json, _) => print_stdout(&probe.to_json()),
         (OutputFormat::Human, Some(_)) => {
@@ -128,7 +132,7 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
 }
 
 /// Runs the measurements, and returns whether a signal interrupted them.
-fn run_probe_measurements(probe: &mut HardwareProbe, args: &ProbeArgs) -> Result<bool, Error> {
+fn run_probe_measurements(probe: &mut ProbeResult, args: &ProbeArgs) -> Result<bool, Error> {
     let interrupt = InterruptHandler::install()?;
     if let Some(dir) = &args.dir {
         remove_scratch_on_signal(&interrupt, dir);

@@ -55,10 +55,10 @@ pub fn cmd_reproduce(session: &Session, args: &ReproduceArgs) -> Result<i32, Err
     let config = ReproductionConfig {
         report_or_scenario: args.what.clone(),
         measures_sensitivity: args.sensitivity,
-        runs_scaled_down: args.scaled,
+        uses_reduced_scale: args.scaled,
         fit_on_scenario: args.fit_on.clone(),
         fitted_profile_path: args.out.clone(),
-        seeds: args.seeds.clone(),
+        seed_range: args.seeds.clone(),
         jobs: jobs_or_cpu_count(args.jobs),
     };
     let interrupt = InterruptHandler::install()?;

@@ -23,13 +23,13 @@ use kernel::run::{Options, run_with_evidence};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
-use report::progress::with_periodic_updates;
+use report::progress::run_with_progress_updates;
 use report::run::files::RunOutputFiles;
 use report::run::text::{MetricFilter, RunReport};
 use report::terminal::{print_stderr, print_stdout};
 
 use super::cause;
-use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
+use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
 /// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -51,7 +51,7 @@ pub struct RunArgs {
     #[arg(long, value_parser = parse_seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub changes: RunChangeArgs,
+    pub changes: RunOverrideArgs,
     /// The build in which this seed failed, as given in CI reports; prints a warning if the seed
     /// does not fail now.
     #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = RunOrigin::parse)]
@@ -227,7 +227,7 @@ fn run_seed_with_progress(
     let mut progress = report::run::progress::run_progress_line(scenario, options);
     let reached_ns = Arc::new(AtomicU64::new(0));
     let audience = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
-    let outcome = with_periodic_updates(
+    let outcome = run_with_progress_updates(
         || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed)),
         || run_with_evidence(scenario, session.registry, options, audience),
     );

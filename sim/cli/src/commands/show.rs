@@ -25,10 +25,12 @@ pub struct ShowArgs {
 /// Prints the effective scenario, or the study.
 pub fn cmd_show(session: &Session, args: &ShowArgs) -> Result<i32, Error> {
     if session.library.is_study(&args.scenario) {
-        print_stdout(&report::show::render_study(&session.library.study(&args.scenario)?));
+        print_stdout(&report::show::render_study_definition(
+            &session.library.study(&args.scenario)?,
+        ));
     } else {
         let scenario = session.load_scenario(&args.scenario, &args.sets)?;
-        print_stdout(&report::show::render_scenario(&scenario, args.seed));
+        print_stdout(&report::show::render_scenario_definition(&scenario, args.seed));
     }
     Ok(exit::OK)
 }

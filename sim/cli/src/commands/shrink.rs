@@ -21,7 +21,7 @@ use report::interrupt::InterruptHandler;
 use report::run::text::RunReport;
 use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
+use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
 /// The arguments of `shrink`.
 #[derive(Clone, Debug, Args)]
@@ -32,7 +32,7 @@ pub struct ShrinkArgs {
     #[arg(long, value_parser = parse_seed)]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub changes: RunChangeArgs,
+    pub changes: RunOverrideArgs,
     /// Save the smallest plan in faults/plans, so that every sweep of the scenario replays it.
     #[arg(long)]
     pub keep: bool,
@@ -79,9 +79,9 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         ));
     }
     let output = ShrinkResultWriter {
-        program_name: session.registry.program(),
+        program_name: session.registry.launch_command(),
         scenario: args.scenario.clone(),
-        run_changes: args.changes.0.clone(),
+        run_overrides: args.changes.0.clone(),
         format: args.format,
         project_root: session.project_root(),
         plan_directory: (!args.keep).then(|| session.state_dir("shrink")),
@@ -113,7 +113,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
 struct ShrinkResultWriter {
     program_name: &'static str,
     scenario: String,
-    run_changes: RunOverrides,
+    run_overrides: RunOverrides,
     format: OutputFormat,
     project_root: PathBuf,
     /// Where to save the plan. `None` means the project's `faults/plans`.
@@ -126,7 +126,7 @@ impl ShrinkResultWriter {
         let saved = save_shrunk_plan(
             &self.project_root,
             self.plan_directory.as_deref(),
-            &self.run_changes,
+            &self.run_overrides,
             result,
         )?;
         let command = report::shrink::replay_command(self.program_name, &self.scenario, &saved);

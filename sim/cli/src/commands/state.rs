@@ -10,7 +10,7 @@ use kernel::session::{Session, require_known_name};
 use report::terminal::print_stdout;
 use report::text::format_timestamp;
 
-use crate::args::{OutputFormat, RunChangeArgs, parse_seed};
+use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
 /// The arguments of `state`.
 #[derive(Debug, clap::Args)]
@@ -28,7 +28,7 @@ pub struct StateArgs {
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
     #[command(flatten)]
-    pub changes: RunChangeArgs,
+    pub changes: RunOverrideArgs,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: OutputFormat,

@@ -169,7 +169,7 @@ impl StormArgs {
         storm.final_fault_only = self.calm;
         storm.allow_stale_reads = self.checks.allow_stale_reads;
         for (key, value) in self.checks.scenario_settings() {
-            storm.check_settings.extend(value.map(|value| (key, value)));
+            storm.check_table_entries.extend(value.map(|value| (key, value)));
         }
         storm
     }
@@ -181,19 +181,19 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let page =
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = page.transpose()?;
-    let ci_findings = CiReporter::new(session, &args.findings.findings_files(), false)?;
+    let ci_reporter = CiReporter::new(session, &args.findings.findings_files(), false)?;
     let changes = RunOverrides::from_settings(args.sets.clone());
     let mut config = args.runner.sweep_config(&scenario_path);
     config.run_spec.changes = changes.clone();
     config.seeds = Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1)));
     config.failure_policy =
-        args.findings.sweep_failure_policy(&ci_findings, args.runner.tolerance.into());
+        args.findings.sweep_failure_policy(&ci_reporter, args.runner.tolerance.into());
     let sweep = Sweep::new(session, config)?;
     let reports = SweepOutputs {
         stdout_format: args.format,
         prints_json_summary: false,
         html_report,
-        ci_findings,
+        ci_reporter,
     };
     let reports = Arc::new(Mutex::new(reports));
     let Some((result, code)) =
@@ -204,7 +204,9 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     if args.format == OutputFormat::Json {
         return Ok(code);
     }
-    if let Some(failed) = result.tally.listed_failures.iter().find(|failed| failed.has_timeline()) {
+    if let Some(failed) =
+        result.tally.listed_failures.iter().find(|failed| failed.rerun_shows_violation())
+    {
         print_stdout(&super::run::run_and_render(
             session,
             &result.run_spec.scenario,
@@ -213,7 +215,7 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         )?);
     }
     if code != exit::VACUOUS {
-        let program = session.registry.program();
+        let program = session.registry.launch_command();
         let change_flags = changes.to_shell_arguments();
         print_stdout(&format!(
             "  more       {program} sweep {} --seeds 0..1000{change_flags}\n",

@@ -15,10 +15,10 @@ use kernel::sweep::{
 };
 use report::interrupt::InterruptHandler;
 use report::progress::{self, ProgressLine};
-use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, summary_json};
+use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
 use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{FindingsArgs, OutputFormat, RunChangeArgs, SweepRunnerArgs, parse_seed_range};
+use crate::args::{FindingsArgs, OutputFormat, RunOverrideArgs, SweepRunnerArgs, parse_seed_range};
 
 /// The argument that selects all scenarios.
 const ALL_SCENARIOS_ARG: &str = "all";
@@ -55,7 +55,7 @@ pub struct SweepArgs {
     #[command(flatten)]
     pub runner: SweepRunnerArgs,
     #[command(flatten)]
-    pub changes: RunChangeArgs,
+    pub changes: RunOverrideArgs,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: OutputFormat,
@@ -78,17 +78,17 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
         .as_ref()
         .map(|path| SweepHtmlReport::new(path, session.registry, names.len()));
     let html_report = page.transpose()?;
-    let ci_findings = CiReporter::new(session, &args.findings.findings_files(), is_all)?;
-    let sweeps = load_sweeps(session, &names, build_sweep_config(args, &ci_findings)?)?;
+    let ci_reporter = CiReporter::new(session, &args.findings.findings_files(), is_all)?;
+    let sweeps = load_sweeps(session, &names, build_sweep_config(args, &ci_reporter)?)?;
     if let Some(path) = args.seeds_from.as_ref().filter(|_| sweeps.is_empty()) {
         print_stderr(&format!("{}: no seed to run\n", path.display()));
-        return ci_findings.write_files().map(|()| exit::OK);
+        return ci_reporter.write_files().map(|()| exit::OK);
     }
     let reports = SweepOutputs {
         stdout_format: args.format,
         prints_json_summary: true,
         html_report,
-        ci_findings,
+        ci_reporter,
     };
     let reports = Arc::new(Mutex::new(reports));
     let interrupt = InterruptHandler::install()?;
@@ -112,11 +112,11 @@ fn build_sweep_config(args: &SweepArgs, findings: &CiReporter) -> Result<SweepCo
     let runner = &args.runner;
     let mut config = runner.sweep_config(&args.scenario);
     config.run_spec.changes = args.changes.0.clone();
-    config.run_spec.branch_at = args.branch_at.clone().map(|check| (check, args.branches));
+    config.run_spec.branch_at_check = args.branch_at.clone().map(|check| (check, args.branches));
     config.run_spec.track_coverage = args.coverage;
     config.seeds = args.seeds.clone();
     config.seed_list = args.seeds_from.as_deref().map(SeedList::read).transpose()?;
-    config.time_limited =
+    config.apply_ci_time_limit =
         args.ci || (is_all && config.seeds.is_none() && config.seed_list.is_none());
     if let Some(dir) = runner.out.clone().filter(|_| is_all) {
         config.directory = ResultsDirectory::SubdirectoryOf(dir);
@@ -163,7 +163,7 @@ pub fn run_and_report(
     interrupt: &InterruptHandler,
 ) -> Result<Option<(SweepResult, i32)>, Error> {
     let open = sweep.open()?;
-    let handle = open.handle();
+    let handle = open.shared_handle();
     interrupt.set_fallback({
         let handle = handle.clone();
         let reports = reports.clone();
@@ -210,7 +210,7 @@ pub struct SweepOutputs {
     /// The HTML report.
     pub html_report: Option<SweepHtmlReport>,
     /// The files for CI.
-    pub ci_findings: CiReporter,
+    pub ci_reporter: CiReporter,
 }
 
 impl SweepOutputs {
@@ -220,10 +220,10 @@ impl SweepOutputs {
         progress::clear_progress_line();
         result.not_reproduced_warning.iter().for_each(|warning| print_stderr(warning));
         let page = self.html_report.as_mut().map_or(Ok(()), |page| page.add_scenario(result));
-        let findings = self.ci_findings.add_sweep(result);
+        let findings = self.ci_reporter.add_sweep(result);
         match self.stdout_format {
             OutputFormat::Json if !self.prints_json_summary => {}
-            OutputFormat::Json => print_stdout(&summary_json(result)),
+            OutputFormat::Json => print_stdout(&render_summary_json_line(result)),
             OutputFormat::Human => print_stdout(&SweepSummary(result).render()),
         }
         match page.and(findings) {

@@ -67,13 +67,13 @@ pub struct TuneArgs {
 pub fn cmd_tune(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = TuneConfig {
-        machine: args.machine.spec(),
+        machine_spec: args.machine.spec(),
         load: args.load.into(),
         system: args.system,
         current_settings: args.now.clone(),
         user_disruptions: args.survive.clone(),
         time_budget: args.time,
-        seeds: args.seeds.clone(),
+        seed_range: args.seeds.clone(),
         jobs: jobs_or_cpu_count(args.jobs),
         parent_dir: args.out.clone(),
     };

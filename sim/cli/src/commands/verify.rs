@@ -8,7 +8,7 @@ use kernel::outcome::exit;
 use kernel::session::Session;
 use report::terminal::print_stdout;
 
-use crate::args::{OutputFormat, RunChangeArgs, parse_seed, parse_seed_range};
+use crate::args::{OutputFormat, RunOverrideArgs, parse_seed, parse_seed_range};
 
 /// The arguments of `verify`.
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "A..B", value_parser = parse_seed_range, conflicts_with = "seed")]
     pub seeds: Option<Range<u64>>,
     #[command(flatten)]
-    pub changes: RunChangeArgs,
+    pub changes: RunOverrideArgs,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: OutputFormat,
@@ -32,7 +32,7 @@ pub struct VerifyArgs {
 pub fn cmd_verify(session: &Session, args: &VerifyArgs) -> Result<i32, Error> {
     let name_or_path = &args.scenario;
     let scenario = session.load_scenario(name_or_path, &args.changes.settings)?;
-    let program = session.registry.program();
+    let program = session.registry.launch_command();
     let verify_seed = |seed| {
         let result = kernel::verify::verify(session, name_or_path, &scenario, seed, &args.changes)?;
         print_stdout(&match args.format {

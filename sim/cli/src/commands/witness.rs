@@ -8,7 +8,7 @@ use kernel::outcome::exit;
 use kernel::session::Session;
 use report::terminal::print_stdout;
 
-use crate::args::{RunChangeArgs, parse_seed, parse_seed_range};
+use crate::args::{RunOverrideArgs, parse_seed, parse_seed_range};
 
 /// The arguments of `witness`.
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub struct WitnessArgs {
     #[arg(long, value_parser = parse_seed_range)]
     pub window: Option<Range<u64>>,
     #[command(flatten)]
-    pub changes: RunChangeArgs,
+    pub changes: RunOverrideArgs,
 }
 
 /// Runs the seed and prints the result for the parent process.

@@ -28,7 +28,7 @@ type WriterRequest = (Record, oneshot::Sender<Record>);
 pub async fn run_shard(host: Host, members: Members) -> io::Result<()> {
     let (log, table) = recover_log(&host).await?;
     let (jobs, queue) = mpsc::channel(64);
-    let (durable, progress) = watch::channel(last_version(&table));
+    let (durable, progress) = watch::channel(highest_version(&table));
     let ack_early = host.is_bug_enabled(InjectedBug("ack_before_fsync"));
     let mut writer = tokio::spawn(run_group_commit(log, table, queue, durable, ack_early));
 
@@ -54,7 +54,7 @@ async fn recover_log(host: &Host) -> io::Result<(File, BTreeMap<u64, Record>)> {
     Ok((log, records.map(|record| (record.key, record)).collect()))
 }
 
-fn last_version(table: &BTreeMap<u64, Record>) -> u64 {
+fn highest_version(table: &BTreeMap<u64, Record>) -> u64 {
     table.values().map(|record| record.version).max().unwrap_or(0)
 }
 
@@ -83,7 +83,7 @@ async fn run_group_commit(
     durable: watch::Sender<u64>,
     ack_early: bool,
 ) -> io::Result<()> {
-    let mut version = last_version(&table);
+    let mut version = highest_version(&table);
     while let Some(first) = queue.recv().await {
         sleep(GROUP_COMMIT_LINGER).await;
         let others = std::iter::from_fn(|| queue.try_recv().ok());

@@ -70,9 +70,9 @@ pub mod opcode {
 #[derive(Debug)]
 pub enum PairEvent {
     /// The node became the primary of `view`.
-    Primary { view: u64 },
+    BecamePrimary { view: u64 },
     /// The node became the backup in `view`.
-    Backup { view: u64 },
+    BecameBackup { view: u64 },
     /// The node acknowledged the put at log position `index` to a client.
     Acked { view: u64, index: u64 },
 }
@@ -88,21 +88,23 @@ impl Event for PairEvent {
     }
     fn word(&self) -> &'static str {
         match self {
-            PairEvent::Primary { .. } => "took_over",
-            PairEvent::Backup { .. } => "backs_up",
+            PairEvent::BecamePrimary { .. } => "took_over",
+            PairEvent::BecameBackup { .. } => "backs_up",
             PairEvent::Acked { .. } => "put_acked",
         }
     }
     fn text(&self) -> String {
         match self {
-            PairEvent::Primary { view } => format!("primary, view {view}"),
-            PairEvent::Backup { view } => format!("backup, view {view}"),
+            PairEvent::BecamePrimary { view } => format!("primary, view {view}"),
+            PairEvent::BecameBackup { view } => format!("backup, view {view}"),
             PairEvent::Acked { view, index } => format!("acknowledges entry {index}, view {view}"),
         }
     }
     fn facts(&self, facts: &mut DigestWriter<'_>) {
         match self {
-            PairEvent::Primary { view } | PairEvent::Backup { view } => facts.num(*view),
+            PairEvent::BecamePrimary { view } | PairEvent::BecameBackup { view } => {
+                facts.num(*view)
+            }
             PairEvent::Acked { view, index } => facts.num(*view).num(*index),
         };
     }
@@ -114,8 +116,8 @@ impl Event for PairEvent {
     }
     fn role(&self) -> Option<Role> {
         match self {
-            PairEvent::Primary { .. } => Some(Role { word: "leader", mark: 'L' }),
-            PairEvent::Backup { .. } => Some(Role { word: "follower", mark: '.' }),
+            PairEvent::BecamePrimary { .. } => Some(Role { word: "leader", mark: 'L' }),
+            PairEvent::BecameBackup { .. } => Some(Role { word: "follower", mark: '.' }),
             PairEvent::Acked { .. } => None,
         }
     }
@@ -281,7 +283,7 @@ impl PairNode {
             (state.is_primary, state.peer_conn, state.backup_log_len) = (true, None, None);
             let view = state.view;
             self.append_entries(&mut state, &[[view, VIEW_START_KEY, 0]]).await?;
-            self.host.emit(PairEvent::Primary { view });
+            self.host.emit(PairEvent::BecamePrimary { view });
         }
         if state.is_primary {
             self.replicate(&mut state).await;
@@ -333,7 +335,7 @@ impl PairNode {
 
     fn step_down(&self, state: &mut ReplicaState, view: u64) {
         if state.is_primary || view > state.view {
-            self.host.emit(PairEvent::Backup { view });
+            self.host.emit(PairEvent::BecameBackup { view });
         }
         (state.is_primary, state.view, state.last_primary_contact) =
             (false, view, self.host.clock().now());

@@ -86,7 +86,7 @@ fn some_seed_has_split_brain_and_the_setting_fixes_it() {
     let failing = run(seed, "");
     assert_eq!(failing["class"], "safety", "{failing}");
     assert_eq!(failing["violations"][0]["check"], "one_primary", "{failing}");
-    seeds::assert_seed_mentions("run pair_swarm --seed {}", seed);
+    seeds::assert_docs_cite_seed("run pair_swarm --seed {}", seed);
 }
 
 #[test]

@@ -182,7 +182,7 @@ impl PollRecorder {
     }
 
     /// Stops the observer, and returns the times at which it was polled.
-    async fn finish(self, clock: &Clock) -> Result<Vec<Mono>, String> {
+    async fn into_poll_times(self, clock: &Clock) -> Result<Vec<Mono>, String> {
         self.should_stop.store(true, Ordering::SeqCst);
         let ended = clock.timeout(WAIT_TIMEOUT, self.task.join()).await;
         ensure!(ended.is_some(), "the observer task did not end");
@@ -232,7 +232,7 @@ async fn ensure_runs_exclusively(
     let span = span.lock().expect("the lock is not poisoned").take();
     let span =
         span.ok_or_else(|| "the task that occupies the thread recorded no interval".to_string())?;
-    ensure_not_polled_during(&observer.finish(&clock).await?, span)?;
+    ensure_not_polled_during(&observer.into_poll_times(&clock).await?, span)?;
     Ok(span)
 }
 
@@ -254,7 +254,8 @@ pub(super) async fn run_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -> 
     let work = async move {
         let start = clock.now();
         let work = Work { kind: EXCLUSIVE_WORK_KIND, bytes: 0 };
-        let end = task_thread.run(work, || spin_until(&clock, start + EXCLUSIVE_WORK_COST)).await;
+        let end =
+            task_thread.run_job(work, || spin_until(&clock, start + EXCLUSIVE_WORK_COST)).await;
         (start, end)
     };
     let (start, end) = ensure_runs_exclusively(&host, &thread, work).await?;
@@ -277,7 +278,7 @@ pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -
         let clock = node.clock();
         let class = IoClass("conformance");
         let start = clock.now();
-        let blocked = task_thread.block(async {
+        let blocked = task_thread.block_on(async {
             let file = node.disk().open("blocked", OpenMode::Fresh).await?;
             // More awaits than tokio's cooperative budget allows in one poll.
             for _ in 0..200 {
@@ -292,7 +293,7 @@ pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -
     let (start, end) = ensure_runs_exclusively(&host, &thread, work).await?;
     let lasted = end.since(start);
     ensure!(lasted >= ms(20), "a thread that sleeps 20 ms was blocked for {lasted:?}");
-    let other_thread = other_thread.finish(&clock).await?;
+    let other_thread = other_thread.into_poll_times(&clock).await?;
     let other_ran = other_thread.iter().any(|at| *at > start && *at < end);
     ensure!(other_ran, "a task on another thread was not polled during the block");
     Ok(())
@@ -305,13 +306,13 @@ pub(super) async fn block_continues_after_nested_run(bench: Arc<dyn ConformanceE
     let task_thread = thread.clone();
     let work = async move {
         let start = clock.now();
-        let end = task_thread.block(async {
+        let end = task_thread.block_on(async {
             clock.sleep(ms(5)).await;
             let work = Work { kind: EXCLUSIVE_WORK_KIND, bytes: 0 };
             let ran = task_thread
-                .run(work, || spin_until(&clock, clock.now() + EXCLUSIVE_WORK_COST))
+                .run_job(work, || spin_until(&clock, clock.now() + EXCLUSIVE_WORK_COST))
                 .await;
-            task_thread.block(clock.sleep_until(ran + ms(5))).await;
+            task_thread.block_on(clock.sleep_until(ran + ms(5))).await;
             clock.sleep(ms(5)).await;
             clock.now()
         });

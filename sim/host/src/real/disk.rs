@@ -51,7 +51,7 @@ struct FileTable {
     by_name: BTreeMap<String, Weak<OpenFile>>,
     unsynced_dirs: BTreeSet<PathBuf>,
     /// The locks of files opened with `OpenMode::Locked`.
-    lock_fds: BTreeMap<FileId, FileLock>,
+    file_locks: BTreeMap<FileId, FileLock>,
 }
 
 impl FileTable {
@@ -81,7 +81,7 @@ struct DataDir {
     fsync_delay: Duration,
     boot_ended: AtomicBool,
     /// The lock on the data directory.
-    lock_fd: Mutex<Option<FileLock>>,
+    dir_lock: Mutex<Option<FileLock>>,
 }
 
 pub(super) struct DiskBackend {
@@ -119,7 +119,7 @@ impl DiskBackend {
             fsync_count: AtomicU64::new(0),
             fsync_delay,
             boot_ended: AtomicBool::new(false),
-            lock_fd: Mutex::new(Some(lock)),
+            dir_lock: Mutex::new(Some(lock)),
         };
         Ok(DiskBackend { data_dir: Arc::new(dir), dir_op_queue: Arc::default(), io_runtime })
     }
@@ -130,7 +130,7 @@ impl DiskBackend {
 
     pub(super) fn close_file(&self, file: FileId) {
         let mut state = lock_ignoring_poison(&self.data_dir.file_table);
-        let closed = (state.open_files.remove(&file), state.lock_fds.remove(&file));
+        let closed = (state.open_files.remove(&file), state.file_locks.remove(&file));
         drop(state);
         drop(closed);
     }
@@ -142,8 +142,8 @@ impl DiskBackend {
 
     /// Releases the locks on the data directory and its files, so that another boot can use them.
     pub(super) fn release_locks(&self) {
-        lock_ignoring_poison(&self.data_dir.lock_fd).take();
-        lock_ignoring_poison(&self.data_dir.file_table).lock_fds.clear();
+        lock_ignoring_poison(&self.data_dir.dir_lock).take();
+        lock_ignoring_poison(&self.data_dir.file_table).file_locks.clear();
     }
 
     pub(super) fn start_op(&self, op: Op) -> OpStatus {
@@ -165,13 +165,19 @@ impl DiskBackend {
             }),
             Op::Sync { file, .. } => self.submit_fsync(file),
             Op::Open { path, mode } => self.submit_dir_job(move |d| {
-                d.open_file(&path, mode).map(OpOutput::File).map_err(|e| with_file_name(&path, e))
+                d.open_file(&path, mode)
+                    .map(OpOutput::File)
+                    .map_err(|e| add_file_name_to_error(&path, e))
             }),
             Op::Rename { from, to } => self.submit_dir_job(move |d| {
-                d.rename(&from, &to).map(|()| OpOutput::Unit).map_err(|e| with_file_name(&from, e))
+                d.rename(&from, &to)
+                    .map(|()| OpOutput::Unit)
+                    .map_err(|e| add_file_name_to_error(&from, e))
             }),
             Op::Remove { path } => self.submit_dir_job(move |d| {
-                d.remove(&path).map(|()| OpOutput::Unit).map_err(|e| with_file_name(&path, e))
+                d.remove(&path)
+                    .map(|()| OpOutput::Unit)
+                    .map_err(|e| add_file_name_to_error(&path, e))
             }),
             Op::List { prefix } => {
                 self.submit_dir_job(move |d| d.list(&prefix).map(OpOutput::Names))
@@ -225,8 +231,8 @@ impl DiskBackend {
         let target = file.clone();
         let job = move || {
             if !dir.boot_ended.load(Ordering::SeqCst) {
-                let _ =
-                    result_tx.send(work(&target).map_err(|why| with_file_name(&target.name, why)));
+                let _ = result_tx
+                    .send(work(&target).map_err(|why| add_file_name_to_error(&target.name, why)));
             }
         };
         file.job_queue.push(&self.io_runtime, Box::new(job), false);
@@ -244,7 +250,7 @@ impl DiskBackend {
             if !dir.boot_ended.load(Ordering::SeqCst) {
                 // Count the fsync before completing it, so that the caller finds it in the count.
                 let outcome = target.sync().inspect(|()| dir.record_fsync());
-                let outcome = outcome.map_err(|why| with_file_name(&target.name, why));
+                let outcome = outcome.map_err(|why| add_file_name_to_error(&target.name, why));
                 let _ = result_tx.send(outcome.map(|()| OpOutput::Unit));
             }
         };
@@ -264,7 +270,7 @@ fn result_channel() -> (oneshot::Sender<io::Result<OpOutput>>, OpStatus) {
 }
 
 /// Adds the file name to an error, because operating system errors omit it.
-fn with_file_name(name: &str, why: io::Error) -> io::Error {
+fn add_file_name_to_error(name: &str, why: io::Error) -> io::Error {
     io::Error::new(why.kind(), format!("{name}: {why}"))
 }
 
@@ -398,7 +404,7 @@ impl DataDir {
         let mut state = lock_ignoring_poison(&self.file_table);
         state.last_id += 1;
         let id = state.last_id;
-        state.lock_fds.extend(lock.map(|lock| (id, lock)));
+        state.file_locks.extend(lock.map(|lock| (id, lock)));
         state.by_name.retain(|_, file| file.strong_count() > 0);
         state.by_name.insert(name.to_string(), Arc::downgrade(&file));
         state.open_files.insert(id, file);

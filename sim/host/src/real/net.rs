@@ -91,9 +91,9 @@ impl NetBackend {
         io_runtime: Handle,
     ) -> Arc<NetBackend> {
         let buffer_limits = BufferLimits {
-            unverified_conn_bytes: 0,
-            verified_conn_bytes: u64::MAX,
-            large_frame_bytes: None,
+            total_unverified_bytes: 0,
+            total_verified_bytes: u64::MAX,
+            total_large_frame_bytes: None,
         };
         let outgoing_limiter = ConnLimiter::new(limits.max_connections, buffer_limits);
         Arc::new(NetBackend {
@@ -194,9 +194,9 @@ impl NetBackend {
         // The buffer limit for connections that have not yet sent a complete frame fits one frame
         // of the maximum length.
         let mut buffer_limits = BufferLimits {
-            unverified_conn_bytes: 4 + limits.max_received_frame_len,
-            verified_conn_bytes: u64::MAX,
-            large_frame_bytes: None,
+            total_unverified_bytes: 4 + limits.max_received_frame_len,
+            total_verified_bytes: u64::MAX,
+            total_large_frame_bytes: None,
         };
         if let Some(bounds) = bounds {
             limits.max_connections = limits.max_connections.min(bounds.connections);
@@ -204,11 +204,11 @@ impl NetBackend {
             limits.send_window_bytes = limits.send_window_bytes.min(bounds.window);
             let max_wire_len = 4 + limits.max_received_frame_len;
             let all = bounds.unfinished.max(max_wire_len);
-            let large_frame_bytes = Some((all / 2).max(max_wire_len));
+            let total_large_frame_bytes = Some((all / 2).max(max_wire_len));
             buffer_limits = BufferLimits {
-                unverified_conn_bytes: (all / 4).max(max_wire_len),
-                verified_conn_bytes: all,
-                large_frame_bytes,
+                total_unverified_bytes: (all / 4).max(max_wire_len),
+                total_verified_bytes: all,
+                total_large_frame_bytes,
             };
         }
         let limiter = ConnLimiter::new(limits.max_connections, buffer_limits);
@@ -280,7 +280,7 @@ impl NetBackend {
         &self,
         (stream, peer): (TcpStream, SocketAddr),
         delivery_mode: DeliveryMode,
-        limits: NetLimits,
+        net_limits: NetLimits,
         limiter_slot: ConnSlot,
     ) -> (OpOutput, Arc<TcpConn>) {
         let _ = stream.set_nodelay(true);
@@ -288,12 +288,12 @@ impl NetBackend {
         let conn = Arc::new(TcpConn {
             peer,
             delivery_mode,
-            limits,
+            net_limits,
             read_half: Mutex::new(Some(Arc::new(read))),
             inbox: AsyncMutex::default(),
             outbox: Mutex::default(),
             wake_writer: Notify::new(),
-            aborted: watch::channel(false).0,
+            aborted_tx: watch::channel(false).0,
             limiter_slot,
         });
         self.io_runtime.spawn(conn.clone().run_writer(write));
@@ -308,13 +308,13 @@ impl NetBackend {
 struct TcpConn {
     peer: SocketAddr,
     delivery_mode: DeliveryMode,
-    limits: NetLimits,
+    net_limits: NetLimits,
     read_half: Mutex<Option<Arc<OwnedReadHalf>>>,
     inbox: AsyncMutex<Inbox>,
     outbox: Mutex<Outbox>,
     /// Wakes the writer task.
     wake_writer: Notify,
-    aborted: watch::Sender<bool>,
+    aborted_tx: watch::Sender<bool>,
     limiter_slot: ConnSlot,
 }
 
@@ -326,17 +326,17 @@ impl Evictable for TcpConn {
     fn evict(&self) {
         let text =
             "evicted because there are too many connections and it has not sent a complete frame";
-        drop(self.disconnect_peer(io::ErrorKind::ConnectionAborted, text));
+        drop(self.abort_misbehaving_peer(io::ErrorKind::ConnectionAborted, text));
     }
 }
 
 impl TcpConn {
     fn send(&self, frame: Chunks) -> OpStatus {
-        if frame.len() > self.limits.max_sent_frame_len {
+        if frame.len() > self.net_limits.max_sent_frame_len {
             let text = format!(
                 "a frame of {} bytes exceeds the limit of {}",
                 frame.len(),
-                self.limits.max_sent_frame_len
+                self.net_limits.max_sent_frame_len
             );
             return OpStatus::Ready(Err(io::Error::new(io::ErrorKind::InvalidInput, text)));
         }
@@ -347,7 +347,7 @@ impl TcpConn {
         if out.half_closed {
             return OpStatus::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let Err(frame) = out.try_enqueue(frame, self.limits.send_window_bytes) else {
+        let Err(frame) = out.try_enqueue(frame, self.net_limits.send_window_bytes) else {
             self.wake_writer.notify_one();
             return OpStatus::Ready(Ok(OpOutput::Unit));
         };
@@ -362,7 +362,7 @@ impl TcpConn {
     }
 
     fn try_send(&self, frame: Chunks) -> Result<(), TrySendError> {
-        if frame.len() > self.limits.max_sent_frame_len {
+        if frame.len() > self.net_limits.max_sent_frame_len {
             // The frame can never be sent, because the peer would reset the connection on receiving
             // it.
             self.abort(io::ErrorKind::InvalidInput);
@@ -372,7 +372,8 @@ impl TcpConn {
         if out.error_kind.is_some() || out.half_closed {
             return Err(TrySendError::Closed);
         }
-        out.try_enqueue(frame, self.limits.send_window_bytes).map_err(|_| TrySendError::Full)?;
+        out.try_enqueue(frame, self.net_limits.send_window_bytes)
+            .map_err(|_| TrySendError::Full)?;
         self.wake_writer.notify_one();
         Ok(())
     }
@@ -382,7 +383,7 @@ impl TcpConn {
         match how {
             CloseMode::Abort => self.abort(io::ErrorKind::ConnectionAborted),
             CloseMode::Half => lock_ignoring_poison(&self.outbox).half_closed = true,
-            CloseMode::Reader => lock_ignoring_poison(&self.outbox).reader_closed = true,
+            CloseMode::Reader => lock_ignoring_poison(&self.outbox).local_reader_closed = true,
         }
         // No more frames will be read, so release any large-frame permit.
         if how != CloseMode::Half
@@ -392,7 +393,7 @@ impl TcpConn {
         }
         self.wake_writer.notify_one();
         let out = lock_ignoring_poison(&self.outbox);
-        out.half_closed && out.reader_closed
+        out.half_closed && out.local_reader_closed
     }
 
     /// Resets the connection by closing its socket with a linger time of zero. The socket closes
@@ -405,13 +406,13 @@ impl TcpConn {
         out.half_closed = true;
         out.fail(kind);
         drop(out);
-        self.aborted.send_replace(true);
+        self.aborted_tx.send_replace(true);
         self.limiter_slot.release();
     }
 
     /// Resets the connection because of the peer's behaviour, logs the reason, and returns it as an
     /// error.
-    fn disconnect_peer(&self, kind: io::ErrorKind, why: &str) -> io::Error {
+    fn abort_misbehaving_peer(&self, kind: io::ErrorKind, why: &str) -> io::Error {
         tracing::info!(target: "wavetank", peer = %self.peer, "closing connection: {why}");
         self.abort(kind);
         io::Error::new(kind, why)
@@ -423,18 +424,18 @@ impl TcpConn {
             inbox.large_frame_permit = None;
         }
         loop {
-            match inbox.take_frame(self.limits.max_received_frame_len) {
+            match inbox.take_frame(self.net_limits.max_received_frame_len) {
                 Ok(Some(frame)) => {
                     self.limiter_slot.on_complete_frame();
                     return Ok(OpOutput::Frame(Some(frame)));
                 }
                 Ok(None) if inbox.reached_eof => return Ok(OpOutput::Frame(None)),
                 Ok(None) => {}
-                Err(why) => return Err(self.disconnect_peer(why.kind(), &why.to_string())),
+                Err(why) => return Err(self.abort_misbehaving_peer(why.kind(), &why.to_string())),
             }
             let read = lock_ignoring_poison(&self.read_half).clone();
             let Some(read) = read else { return Err(self.failure_error()) };
-            let time_left = inbox.frame_time_left(self.limits.frame_timeout);
+            let time_left = inbox.frame_time_left(self.net_limits.frame_timeout);
             if inbox.large_frame_permit.is_none()
                 && let Some(permit) =
                     self.limiter_slot.acquire_large_frame_permit(inbox.frame_len())
@@ -442,15 +443,15 @@ impl TcpConn {
                 inbox.large_frame_permit =
                     self.await_large_frame_permit(permit, time_left.unwrap_or_default()).await?;
             }
-            let time_left = inbox.frame_time_left(self.limits.frame_timeout);
-            let wait_timer = inbox.start_wait_timer();
+            let time_left = inbox.frame_time_left(self.net_limits.frame_timeout);
+            let wait_timer = inbox.start_frame_wait_timer();
             tokio_real::select! {
                 biased;
                 () = self.wait_for_abort() => return Err(self.failure_error()),
                 ready = read.readable() => drop(ready?),
                 () = sleep(time_left.unwrap_or_default()), if time_left.is_some() => {
                     let text = "timed out waiting for the rest of a frame";
-                    return Err(self.disconnect_peer(io::ErrorKind::TimedOut, text));
+                    return Err(self.abort_misbehaving_peer(io::ErrorKind::TimedOut, text));
                 }
             }
             drop(wait_timer);
@@ -461,7 +462,7 @@ impl TcpConn {
                 Ok(read) if self.limiter_slot.charge_buffered_bytes(read) => {}
                 Ok(_) => {
                     let text = "the listener's buffer limit for incomplete frames was exceeded";
-                    return Err(self.disconnect_peer(io::ErrorKind::QuotaExceeded, text));
+                    return Err(self.abort_misbehaving_peer(io::ErrorKind::QuotaExceeded, text));
                 }
                 Err(why) if why.kind() == io::ErrorKind::WouldBlock => {}
                 Err(why) => return Err(why),
@@ -481,7 +482,7 @@ impl TcpConn {
             permit = permit => Ok(permit),
             () = sleep(within) => {
                 let text = "timed out waiting for buffer space for a large frame: too many are queued";
-                Err(self.disconnect_peer(io::ErrorKind::TimedOut, text))
+                Err(self.abort_misbehaving_peer(io::ErrorKind::TimedOut, text))
             }
         }
     }
@@ -510,7 +511,7 @@ impl TcpConn {
     }
 
     async fn wait_for_abort(&self) {
-        let mut aborted = self.aborted.subscribe();
+        let mut aborted = self.aborted_tx.subscribe();
         let _ = aborted.wait_for(|aborted| *aborted).await;
     }
 
@@ -537,14 +538,14 @@ impl TcpConn {
                     write_all(write, parts).await?;
                     let mut out = lock_ignoring_poison(&self.outbox);
                     out.queued_bytes = out.queued_bytes.saturating_sub(frames_bytes);
-                    out.admit_blocked_sends(self.limits.send_window_bytes);
+                    out.admit_blocked_sends(self.net_limits.send_window_bytes);
                 }
                 WriterAction::Wait => self.wake_writer.notified().await,
                 WriterAction::HalfClose => break,
             }
         }
         write.shutdown().await?;
-        while !lock_ignoring_poison(&self.outbox).reader_closed {
+        while !lock_ignoring_poison(&self.outbox).local_reader_closed {
             self.wake_writer.notified().await;
         }
         let _ = timeout(DRAIN_TIMEOUT, self.drain_input()).await;

@@ -45,7 +45,7 @@ pub(super) struct ExecutorThreads {
     tasks: TaskTable,
     next_task_id: AtomicU64,
     panic_messages: Arc<Mutex<Vec<String>>>,
-    stop_requested: watch::Sender<bool>,
+    stop_requested_tx: watch::Sender<bool>,
 }
 
 /// Removes a task from the table when its future is dropped for any reason.
@@ -63,7 +63,10 @@ impl Drop for TaskGuard {
 }
 
 impl ExecutorThreads {
-    pub(super) fn new(host_name: String, stop_requested: watch::Sender<bool>) -> ExecutorThreads {
+    pub(super) fn new(
+        host_name: String,
+        stop_requested_tx: watch::Sender<bool>,
+    ) -> ExecutorThreads {
         ExecutorThreads {
             host_name,
             workers: Mutex::new(Some(Vec::new())),
@@ -71,7 +74,7 @@ impl ExecutorThreads {
             tasks: TaskTable::default(),
             next_task_id: AtomicU64::new(1),
             panic_messages: Arc::default(),
-            stop_requested,
+            stop_requested_tx,
         }
     }
 
@@ -136,7 +139,7 @@ impl ExecutorThreads {
         lock_ignoring_poison(&self.tasks)
             .insert(id, TaskEntry { abort_handle: None, ended_rx: Some(ended) });
         let panics = self.panic_messages.clone();
-        let stop = self.stop_requested.clone();
+        let stop = self.stop_requested_tx.clone();
         let running = runtime.spawn(async move {
             let _guard = guard;
             if let Some(message) = catch_panic(task).await {

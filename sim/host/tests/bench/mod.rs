@@ -108,9 +108,9 @@ impl RealMachineBench {
 
 /// The [`ConformanceEnv`] implementation. It wraps an `Arc`, because a reboot needs an owned reference to
 /// the bench.
-pub struct SharedBench(pub Arc<RealMachineBench>);
+pub struct BenchEnv(pub Arc<RealMachineBench>);
 
-impl ConformanceEnv for SharedBench {
+impl ConformanceEnv for BenchEnv {
     fn host(&self, name: &str) -> Host {
         self.0.machines.lock().unwrap()[name].1.clone()
     }
@@ -164,7 +164,7 @@ pub fn run_case(
     let _running = RUNNING_CASES_LOCK.read().unwrap_or_else(PoisonError::into_inner);
     let bench = RealMachineBench::start(wrapper, reboot_mode);
     let (tx, rx) = mpsc::channel();
-    let outcome = case.run(Arc::new(SharedBench(bench.clone())));
+    let outcome = case.run(Arc::new(BenchEnv(bench.clone())));
     let main = bench.machines.lock().unwrap()["n1"].1.thread("main");
     main.spawn("case", async move {
         let _ = tx.send(outcome.await);

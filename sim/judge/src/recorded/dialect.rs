@@ -26,7 +26,7 @@ pub struct Sniffer {
     /// Whether a line was seen that cannot start EDN or JSON.
     saw_plain_text: bool,
     /// Whether a JSON object has begun whose keys so far fit both an event and a whole history.
-    in_object: bool,
+    in_ambiguous_object: bool,
 }
 
 impl Sniffer {
@@ -39,7 +39,7 @@ impl Sniffer {
             None => rest,
         };
         let inside = rest.strip_prefix('{').unwrap_or(rest).trim_start();
-        if self.in_object || inside.starts_with('"') && !self.saw_plain_text {
+        if self.in_ambiguous_object || inside.starts_with('"') && !self.saw_plain_text {
             return self.classify_json_line(line);
         }
         if inside.starts_with('"') && line.contains("\"ops\"") {
@@ -69,8 +69,8 @@ impl Sniffer {
         if has_top_level_key(line, &["type", "f", "process"]) {
             return Some(Dialect::Json);
         }
-        self.in_object |= line.starts_with('"') || line.ends_with(',');
-        (!self.in_object).then_some(Dialect::Jsonl)
+        self.in_ambiguous_object |= line.starts_with('"') || line.ends_with(',');
+        (!self.in_ambiguous_object).then_some(Dialect::Jsonl)
     }
 }
 

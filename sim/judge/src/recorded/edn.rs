@@ -12,7 +12,7 @@ use crate::datum::Datum;
 /// How deep forms may nest.
 const MAX_NESTING_DEPTH: usize = 64;
 /// The maximum number of forms in the input.
-const MAX_FORMS: u64 = 50_000_000;
+const MAX_INPUT_FORMS: u64 = 50_000_000;
 
 /// A collection that is not closed yet.
 struct OpenCollection {
@@ -192,8 +192,8 @@ impl EdnParser {
 
     fn push_form(&mut self, form: Datum, map: bool) -> Result<(), String> {
         self.form_count += 1;
-        if self.form_count > MAX_FORMS {
-            return Err(format!("more than {MAX_FORMS} values"));
+        if self.form_count > MAX_INPUT_FORMS {
+            return Err(format!("more than {MAX_INPUT_FORMS} values"));
         }
         let listed =
             matches!(self.open_collections[..], [OpenCollection { delimiter: '(' | '[', .. }])

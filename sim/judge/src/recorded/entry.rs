@@ -178,19 +178,19 @@ impl EventFields {
         EventFields(if let Datum::List(fields) = map { fields } else { Vec::new() })
     }
 
-    fn position(&self, wanted: &str) -> Option<usize> {
+    fn index_of(&self, wanted: &str) -> Option<usize> {
         self.0
             .iter()
             .position(|field| as_pair(field).and_then(|(key, _)| as_name(key)) == Some(wanted))
     }
 
     fn has(&self, name: &str) -> bool {
-        self.position(name).is_some()
+        self.index_of(name).is_some()
     }
 
     /// Removes a field, and returns its value unless that is nil.
     fn take(&mut self, name: &str) -> Option<Datum> {
-        let at = self.position(name)?;
+        let at = self.index_of(name)?;
         let Datum::List(mut field) = self.0.swap_remove(at) else { return None };
         field.pop().filter(|value| *value != Datum::Absent)
     }

@@ -12,7 +12,7 @@ use super::recording::{RecordedOp, Recording};
 use super::report::Report;
 use crate::datum::Datum;
 use crate::history::Status;
-use crate::judgement::{Content, History};
+use crate::judgement::{History, HistoryOps};
 use crate::line::{check_format, ops_array, parse_history_id, parse_nil_is_absent, parse_raw_op};
 
 /// A parsed JSONL line.
@@ -37,7 +37,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
             let line: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
             let named = Model::ALL.iter().find(|(word, _)| line["model"] == *word);
             let model = named.map_or(Model::Register, |(_, model)| *model);
-            let report = Report::nothing_succeeded(model, history.events.len());
+            let report = Report::for_no_successful_ops(model, history.events.len());
             return Ok(Line::Judged(history.id, report));
         }
         Err(why) => why,
@@ -85,10 +85,10 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
 
 fn any_op_succeeded(history: &History) -> bool {
     match &history.content {
-        Content::Parts(parts) => {
+        HistoryOps::Parts(parts) => {
             parts.iter().flat_map(|part| &part.ops).any(|op| op.end().is_some())
         }
-        Content::Kafka(ops) => ops.iter().any(|op| op.end().is_some()),
+        HistoryOps::Kafka(ops) => ops.iter().any(|op| op.end().is_some()),
     }
 }
 
@@ -123,7 +123,7 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
             ret: op.ret,
             status: op.status,
             is_final: false,
-            index: None,
+            jepsen_index: None,
             after_index: None,
         });
     }
@@ -139,7 +139,7 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
             true => calls[n].ret = Some(at),
             false => calls[n].call = at,
         }
-        recording.events.push((n, 0));
+        recording.op_and_line_by_event.push((n, 0));
     }
     recording.ops = calls;
     Ok(recording)

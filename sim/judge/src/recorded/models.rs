@@ -20,7 +20,7 @@ use super::view::{ModelCheckOutcome, ResolvedHistory};
 use crate::datum::Datum;
 
 /// Checks the prefix of a history up to event `last`.
-pub(crate) fn check_prefix(
+pub(crate) fn check_history_prefix(
     case: &ResolvedHistory<'_>,
     last: i64,
 ) -> Result<ModelCheckOutcome, String> {

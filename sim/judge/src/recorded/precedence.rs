@@ -12,7 +12,7 @@ use crate::plan::ProgramOrder;
 fn predecessor_indices(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<Option<usize>> {
     let mut by_index: BTreeMap<i64, Option<usize>> = BTreeMap::new();
     for (i, view) in views.iter().enumerate() {
-        if let Some(index) = view.op.index {
+        if let Some(index) = view.op.jepsen_index {
             by_index.entry(index).and_modify(|ambiguous| *ambiguous = None).or_insert(Some(i));
         }
     }

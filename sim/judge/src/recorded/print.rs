@@ -13,7 +13,7 @@ pub(crate) fn format_value(datum: &Datum) -> String {
         Datum::Bool(_) | Datum::Int(_) => datum.to_string(),
         Datum::Text(text) => quote_string(text),
         Datum::List(items) => match items.as_slice() {
-            [Datum::Other(f), Datum::List(polled)] if f == ":poll" && is_map(polled) => {
+            [Datum::Other(f), Datum::List(polled)] if f == ":poll" && are_map_entries(polled) => {
                 let entries = polled.iter().filter_map(as_pair);
                 let entries =
                     entries.map(|(key, records)| format_value(key) + " " + &format_value(records));
@@ -50,7 +50,7 @@ pub(crate) fn format_process(name: &str) -> String {
 }
 
 /// Whether the items are pairs with strictly ascending keys, as a parsed map is.
-fn is_map(items: &[Datum]) -> bool {
+fn are_map_entries(items: &[Datum]) -> bool {
     let keys: Option<Vec<&Datum>> = items.iter().map(|item| Some(as_pair(item)?.0)).collect();
     keys.is_some_and(|keys| keys.is_sorted_by(|a, b| a < b))
 }

@@ -27,7 +27,7 @@ const MAX_HISTORY_BYTES: u64 = 1 << 30;
 /// An operation, independent of any model.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordedOp {
-    /// The `:index` of its invocation, or else the invocation's line number.
+    /// The `:jepsen_index` of its invocation, or else the invocation's line number.
     pub id: Value,
     pub process: String,
     pub f: String,
@@ -41,9 +41,9 @@ pub(crate) struct RecordedOp {
     pub status: Status,
     /// Whether it is marked `:final?`.
     pub is_final: bool,
-    /// The `:index` of its invocation.
-    pub index: Option<i64>,
-    /// The `:index` of the operation that precedes it in program order.
+    /// The `:jepsen_index` of its invocation.
+    pub jepsen_index: Option<i64>,
+    /// The `:jepsen_index` of the operation that precedes it in program order.
     pub after_index: Option<i64>,
 }
 
@@ -55,7 +55,7 @@ pub struct Recording {
     /// The operations, in invocation order.
     pub(crate) ops: Vec<RecordedOp>,
     /// The operation index and line number of each event.
-    pub(crate) events: Vec<(usize, u64)>,
+    pub(crate) op_and_line_by_event: Vec<(usize, u64)>,
     /// The initial values of individual keys.
     pub(crate) initial_values: BTreeMap<Datum, Datum>,
     open_op_by_process: BTreeMap<Option<String>, usize>,
@@ -74,7 +74,7 @@ impl Recording {
             edn_parser: EdnParser::default(),
             json_splitter: JsonEventSplitter::default(),
             ops: Vec::new(),
-            events: Vec::new(),
+            op_and_line_by_event: Vec::new(),
             initial_values: BTreeMap::new(),
             open_op_by_process: BTreeMap::new(),
             lines_read: 0,
@@ -144,24 +144,30 @@ impl Recording {
 
     /// The number of events.
     pub fn events(&self) -> usize {
-        self.events.len()
+        self.op_and_line_by_event.len()
     }
 
     /// Whether the input so far is complete, with no unfinished form.
-    pub fn is_complete(&self) -> bool {
+    pub fn is_input_complete(&self) -> bool {
         self.dialect == Dialect::Log
             || self.edn_parser.is_complete() && self.json_splitter.is_complete()
     }
 
-    /// The released name of [`Self::is_complete`].
+    /// The released name of [`Self::is_input_complete`].
     #[doc(hidden)]
     pub fn whole(&self) -> bool {
-        self.is_complete()
+        self.is_input_complete()
     }
 
     /// Whether the operations are enclosed in a list that has been closed.
-    pub fn closed(&self) -> bool {
+    pub fn is_outer_list_closed(&self) -> bool {
         self.edn_parser.outer_list_closed || self.json_splitter.outer_array_closed
+    }
+
+    /// The released name of [`Self::is_outer_list_closed`].
+    #[doc(hidden)]
+    pub fn closed(&self) -> bool {
+        self.is_outer_list_closed()
     }
 
     fn record_event_map(&mut self, map: Datum) -> Result<(), String> {
@@ -173,10 +179,10 @@ impl Recording {
         if self.dialect != Dialect::Log {
             event.check_input()?;
         }
-        if self.events.len() == MAX_EVENTS {
+        if self.op_and_line_by_event.len() == MAX_EVENTS {
             return Err(format!("the history exceeds the limit of {MAX_EVENTS} events"));
         }
-        let at = self.events.len() as i64 + 1;
+        let at = self.op_and_line_by_event.len() as i64 + 1;
         let process = event.process.as_deref().unwrap_or("-").to_string();
         let status = match event.kind {
             JepsenEventType::Invoke => return self.record_invocation(event, process, at),
@@ -201,7 +207,7 @@ impl Recording {
         if status == Status::Ok {
             call.output = event.value;
         }
-        self.events.push((n, self.lines_read));
+        self.op_and_line_by_event.push((n, self.lines_read));
         Ok(())
     }
 
@@ -216,7 +222,7 @@ impl Recording {
             return Err("operations overlap but have no `:process` to distinguish them".to_string());
         }
         self.open_op_by_process.insert(event.process, self.ops.len());
-        self.events.push((self.ops.len(), self.lines_read));
+        self.op_and_line_by_event.push((self.ops.len(), self.lines_read));
         self.ops.push(RecordedOp {
             id: event.index.map_or(Value::from(self.lines_read), Value::from),
             process,
@@ -228,7 +234,7 @@ impl Recording {
             ret: None,
             status: Status::Unknown,
             is_final: event.is_final,
-            index: event.index,
+            jepsen_index: event.index,
             after_index: event.after_index,
         });
         Ok(())

@@ -50,7 +50,7 @@ pub struct Report {
 
 impl Report {
     /// The report on a history in which no operation succeeded.
-    pub(crate) fn nothing_succeeded(model: Model, events: usize) -> Report {
+    pub(crate) fn for_no_successful_ops(model: Model, events: usize) -> Report {
         Report {
             model,
             ruling: Ruling::Unknown,
@@ -111,7 +111,8 @@ impl Recording {
     /// # Errors
     /// The same as for `judge`.
     pub fn watch(&mut self, options: &Options) -> Result<Option<Report>, String> {
-        if std::mem::replace(&mut self.events_at_last_watch, self.events.len()) == self.events.len()
+        if std::mem::replace(&mut self.events_at_last_watch, self.op_and_line_by_event.len())
+            == self.op_and_line_by_event.len()
         {
             return Ok(None);
         }
@@ -159,9 +160,9 @@ impl ResolvedHistory<'_> {
     fn build_report(&self, ended: bool) -> Result<Report, String> {
         let events = self.recording.events();
         let (linearizable, note) = models::describe_check(self)?;
-        let mut outcome = models::check_prefix(self, events as i64)?;
+        let mut outcome = models::check_history_prefix(self, events as i64)?;
         if !self.recording.ops.iter().any(|call| self.has_checkable_result(call)) {
-            return Ok(Report::nothing_succeeded(self.model, events));
+            return Ok(Report::for_no_successful_ops(self.model, events));
         }
         outcome.findings.retain(|finding| ended || finding.is_permanent);
         let mut notes = vec![format!("{}: {note}", self.model.as_str())];
@@ -192,11 +193,12 @@ impl ResolvedHistory<'_> {
         // The prefix up to `good` passes. The prefix up to `bad` has the findings in `found`.
         let mut good = 0;
         let mut bad = self.recording.events() as i64;
-        let suspect = found.iter().map(|finding| finding.first_event).min().unwrap_or(bad);
+        let suspect =
+            found.iter().map(|finding| finding.estimated_onset_event).min().unwrap_or(bad);
         let mut suspects = [suspect, suspect - 1].into_iter();
         while good + 1 < bad {
             let probe = suspects.find(|at| good < *at && *at < bad).unwrap_or((good + bad) / 2);
-            let mut outcome = models::check_prefix(self, probe)?;
+            let mut outcome = models::check_history_prefix(self, probe)?;
             outcome.findings.retain(|finding| finding.is_permanent);
             if !outcome.findings.is_empty() {
                 (bad, found) = (probe, outcome.findings);
@@ -210,7 +212,7 @@ impl ResolvedHistory<'_> {
     }
 
     fn first_violation(&self, mut all: Vec<Finding>) -> Result<Option<Violation>, String> {
-        all.sort_by_key(|finding| (finding.first_event, finding.anomaly_name));
+        all.sort_by_key(|finding| (finding.estimated_onset_event, finding.anomaly_name));
         let lasting: Vec<Finding> =
             all.iter().filter(|finding| finding.is_permanent).cloned().collect();
         let permanent =
@@ -218,7 +220,7 @@ impl ResolvedHistory<'_> {
         let by_end = all
             .iter()
             .find(|finding| !finding.is_permanent)
-            .map(|one| (one.first_event, vec![one.clone()]));
+            .map(|one| (one.estimated_onset_event, vec![one.clone()]));
         let first = permanent.into_iter().chain(by_end).min_by_key(|(at, _)| *at);
         let Some((at, mut found)) = first else { return Ok(None) };
         let early = found.len();
@@ -249,7 +251,7 @@ impl ResolvedHistory<'_> {
         let (around, more) = object
             .map(|(views, one)| self.bars_around_failure(views, one, &found[0]))
             .unwrap_or_default();
-        let (last, line) = self.recording.events[at as usize - 1];
+        let (last, line) = self.recording.op_and_line_by_event[at as usize - 1];
         Ok(Some(Violation {
             prefix_events: at as usize,
             line: (line > 0).then_some(line),

@@ -81,11 +81,11 @@ impl<'a> OpView<'a> {
 
     /// Creates a permanent finding at this operation's return.
     pub(crate) fn make_finding(&self, anomaly_name: &'static str, text: String) -> Finding {
-        let first_event = self.ret.unwrap_or(self.op.call);
+        let estimated_onset_event = self.ret.unwrap_or(self.op.call);
         Finding {
             anomaly_name,
             op_index: self.op_index,
-            first_event,
+            estimated_onset_event,
             is_permanent: true,
             message_lines: vec![text],
             related_ops: Vec::new(),
@@ -125,7 +125,7 @@ pub(crate) struct Finding {
     pub op_index: usize,
     pub related_ops: Vec<usize>,
     /// An estimate of the first event at which the anomaly appears.
-    pub first_event: i64,
+    pub estimated_onset_event: i64,
     pub is_permanent: bool,
     pub message_lines: Vec<String>,
 }
@@ -162,7 +162,9 @@ impl ModelCheckOutcome {
             (known.anomaly_name, known.is_permanent) == (finding.anomaly_name, finding.is_permanent)
         };
         match self.findings.iter_mut().find(same) {
-            Some(known) if finding.first_event < known.first_event => *known = finding,
+            Some(known) if finding.estimated_onset_event < known.estimated_onset_event => {
+                *known = finding
+            }
             Some(_) => {}
             None => self.findings.push(finding),
         }

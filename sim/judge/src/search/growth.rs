@@ -15,12 +15,12 @@ impl LinearizationSearch<'_> {
     pub(super) fn reads_are_satisfiable(&mut self, state: HashedValue) -> bool {
         let plan = self.plan;
         let fits = |path: usize| plan.append_paths[path].is_reachable_from(state);
-        if plan.mixes_appends_and_writes {
+        if plan.has_observing_paths {
             self.uncharged_cost += plan.append_paths.len() as u64;
             return (0..plan.append_paths.len()).all(|path| {
-                self.reads_per_path[path] == 0
+                self.reads_per_append_path[path] == 0
                     || (self.prefix_writes_per_path[path] > 0 || fits(path))
-                        && self.is_path_reachable(path, state)
+                        && self.is_append_path_reachable(path, state)
             });
         }
         while plan
@@ -40,7 +40,7 @@ impl LinearizationSearch<'_> {
 
     /// Whether the remaining appends may produce a path's value, from the current value or a
     /// remaining write. Ignores how many times each append would be needed.
-    fn is_path_reachable(&mut self, path: usize, state: HashedValue) -> bool {
+    fn is_append_path_reachable(&mut self, path: usize, state: HashedValue) -> bool {
         let path = &self.plan.append_paths[path];
         self.uncharged_cost += 1 + (path.append_steps.len() + path.prefix_writes.len()) as u64;
         let end = path.read_result.len as usize;
@@ -71,11 +71,11 @@ impl LinearizationSearch<'_> {
     }
 
     /// Returns the paths of the reads that can be linearized next.
-    pub(super) fn pending_read_paths(&self) -> Vec<u32> {
+    pub(super) fn pending_read_append_paths(&self) -> Vec<u32> {
         let mut pending = Vec::new();
         let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
         while entry != SENTINEL_ENTRY {
-            let (task, calls) = self.list_entries[entry as usize];
+            let (task, calls) = self.event_list_entries[entry as usize];
             let task = &self.plan.tasks[task as usize];
             if !calls {
                 break;

@@ -12,8 +12,8 @@ impl LinearizationSearch<'_> {
             return;
         }
         let mut returns = 0;
-        let mut returns_before = Vec::with_capacity(self.list_entries.len());
-        for (_, is_call) in &self.list_entries {
+        let mut returns_before = Vec::with_capacity(self.event_list_entries.len());
+        for (_, is_call) in &self.event_list_entries {
             returns_before.push(returns);
             returns += u32::from(!is_call);
         }
@@ -42,7 +42,7 @@ impl LinearizationSearch<'_> {
     }
 
     /// Reverts `release_successors`.
-    pub(super) fn unlink_successors(&mut self, task: usize) {
+    pub(super) fn unrelease_successors(&mut self, task: usize) {
         for i in 0..self.waiting_successors.get(task).map_or(0, Vec::len) {
             self.unlink_entry(self.waiting_successors[task][i]);
         }

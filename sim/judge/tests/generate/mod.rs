@@ -35,7 +35,7 @@ pub struct HistoryShape {
     pub client_count: u64,
     pub key_count: u64,
     /// The number of possible values, or 0 to make all values distinct.
-    pub distinct_values: u64,
+    pub value_domain_size: u64,
     /// In percent: reads, unknown outcomes, failures.
     pub read_percent: u64,
     pub unknown_percent: u64,
@@ -89,7 +89,7 @@ pub fn apply_op(model: &str, state: &mut Value, f: &str, input: &[Value]) -> Val
 }
 
 fn random_request(shape: &HistoryShape, rng: &mut Rng, n: u64) -> (&'static str, Vec<Value>) {
-    let mut value = |tag: u64| match (shape.distinct_values, shape.model) {
+    let mut value = |tag: u64| match (shape.value_domain_size, shape.model) {
         (0, "kv") if shape.appends_strings => json!(format!("x {tag} {n} y")),
         (0, _) => json!(n * 2 + tag),
         (most, "kv") if shape.appends_strings => {
@@ -205,7 +205,7 @@ fn copy_other_response(ops: &mut [Value], at: usize, rng: &mut Rng) {
 
 /// Replaces the response with a random one, if the operation has a checkable response.
 fn corrupt_response(shape: &HistoryShape, op: &mut Value, rng: &mut Rng) {
-    let values = shape.distinct_values.max(3);
+    let values = shape.value_domain_size.max(3);
     let wrong = match (op["f"].as_str().unwrap(), shape.model) {
         ("get", _) if shape.appends_strings => {
             json!(["", "a", "b", "ab", "aba"][rng.below(5) as usize])
@@ -235,7 +235,7 @@ pub fn small_random_history(rng: &mut Rng) -> Value {
         op_count: 2 + rng.below(6),
         client_count: 1 + rng.below(4),
         key_count: if model == "kv" { 1 + rng.below(2) } else { 1 },
-        distinct_values: 2 + rng.below(3),
+        value_domain_size: 2 + rng.below(3),
         read_percent: 30 + rng.below(40),
         unknown_percent: 15 * rng.below(3),
         fail_percent: 10 * rng.below(2),

@@ -90,7 +90,7 @@ fn malformed_input_is_rejected() {
             parse_history(text).and_then(|read| read.judge(&Options::default())).unwrap_err();
         assert!(error.contains(why), "{text}: {error}");
     }
-    assert!(!parse_history("[{:type :invoke :f :read}\n").unwrap().is_complete());
+    assert!(!parse_history("[{:type :invoke :f :read}\n").unwrap().is_input_complete());
     assert!(value("1 2").is_err() && value("").is_err() && value("\"\"").is_ok());
 }
 

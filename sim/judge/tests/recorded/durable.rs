@@ -25,7 +25,7 @@ fn judge_shorthand(short: &str) -> Report {
 
 /// Checks `verdict anomalies.. acknowledged/read back/lost`.
 #[track_caller]
-fn assert_durability(short: &str, expected: &str) {
+fn assert_durability_summary(short: &str, expected: &str) {
     let Report { verdict, violation, counts, .. } = judge_shorthand(short);
     let names =
         [vec![verdict], violation.map(|found| found.anomalies).unwrap_or_default()].concat();
@@ -36,15 +36,18 @@ fn assert_durability(short: &str, expected: &str) {
 
 #[test]
 fn registers() {
-    assert_durability("write 1; write 2; read nil -> 1; !read nil -> 2", "valid 2/2/0");
-    assert_durability("write 1; write 2; write 3; !read nil -> 1", "violated lost 3/1/2");
-    assert_durability("write 1; !read nil -> 1; !read nil; !read nil", "violated lost 1/0/1");
-    assert_durability("write 1; -write 2; !read nil -> 2", "violated unexpected 1/0/1");
-    assert_durability("?write 1; write 2; !read nil -> 1", "valid 1/1/0");
-    assert_durability("write 1; !read nil -> 1; !write 2", "valid 2/1/0");
-    assert_durability("write 1; !read nil -> 1; write 2", "unknown 2/1/0");
-    assert_durability("write 1; !?read nil", "unknown 1/0/0");
-    assert_durability("acquire; release", "valid 0/0/0");
+    assert_durability_summary("write 1; write 2; read nil -> 1; !read nil -> 2", "valid 2/2/0");
+    assert_durability_summary("write 1; write 2; write 3; !read nil -> 1", "violated lost 3/1/2");
+    assert_durability_summary(
+        "write 1; !read nil -> 1; !read nil; !read nil",
+        "violated lost 1/0/1",
+    );
+    assert_durability_summary("write 1; -write 2; !read nil -> 2", "violated unexpected 1/0/1");
+    assert_durability_summary("?write 1; write 2; !read nil -> 1", "valid 1/1/0");
+    assert_durability_summary("write 1; !read nil -> 1; !write 2", "valid 2/1/0");
+    assert_durability_summary("write 1; !read nil -> 1; write 2", "unknown 2/1/0");
+    assert_durability_summary("write 1; !?read nil", "unknown 1/0/0");
+    assert_durability_summary("acquire; release", "valid 0/0/0");
 }
 
 #[test]
@@ -63,55 +66,76 @@ fn a_report_names_the_operations() {
 #[test]
 fn transactions_and_ranges() {
     let write = "txn [[:w :x 0] [:w :x 1] [:w :y 1]]";
-    assert_durability(&format!("{write}; !txn [[:r :x 1] [:r :y 1]]"), "valid 1/1/0");
-    assert_durability(&format!("{write}; !txn [[:r :x 1]]"), "unknown 1/0/0");
-    assert_durability(&format!("{write}; !txn [[:r :x nil] [:r :y nil]]"), "violated lost 1/0/1");
-    assert_durability("put [1 5]; put [2 6]; !range [nil nil] -> [[1 5]]", "violated lost 2/1/1");
-    assert_durability("put [1 5]; put [2 6]; !range [1 2] -> [[1 5]]", "unknown 2/1/0");
+    assert_durability_summary(&format!("{write}; !txn [[:r :x 1] [:r :y 1]]"), "valid 1/1/0");
+    assert_durability_summary(&format!("{write}; !txn [[:r :x 1]]"), "unknown 1/0/0");
+    assert_durability_summary(
+        &format!("{write}; !txn [[:r :x nil] [:r :y nil]]"),
+        "violated lost 1/0/1",
+    );
+    assert_durability_summary(
+        "put [1 5]; put [2 6]; !range [nil nil] -> [[1 5]]",
+        "violated lost 2/1/1",
+    );
+    assert_durability_summary("put [1 5]; put [2 6]; !range [1 2] -> [[1 5]]", "unknown 2/1/0");
 }
 
 #[test]
 fn collections() {
-    assert_durability("add 1; add 2; read nil -> []; !read nil -> [2 1]", "valid 2/2/0");
-    assert_durability("add 1; add 2; !read nil -> [2]", "violated lost 2/1/1");
-    assert_durability("add 1; -add 2; !read nil -> [1 2]", "violated unexpected 1/1/0");
-    assert_durability("append 1; append 1; !read nil -> [1]", "violated lost 2/1/1");
-    assert_durability(
+    assert_durability_summary("add 1; add 2; read nil -> []; !read nil -> [2 1]", "valid 2/2/0");
+    assert_durability_summary("add 1; add 2; !read nil -> [2]", "violated lost 2/1/1");
+    assert_durability_summary("add 1; -add 2; !read nil -> [1 2]", "violated unexpected 1/1/0");
+    assert_durability_summary("append 1; append 1; !read nil -> [1]", "violated lost 2/1/1");
+    assert_durability_summary(
         "txn [[:append :x 1]]; txn [[:append :x 2]]; !txn [[:r :x [1]]]",
         "violated lost 2/1/1",
     );
     let text = r#"append "a"; put "b"; append "c"; !get nil -> "#;
-    assert_durability(&format!(r#"{text}"bc""#), "valid 3/3/0");
-    assert_durability(&format!(r#"{text}"b""#), "violated lost 3/2/1");
-    assert_durability(&format!(r#"{text}"ac""#), "violated lost 3/2/1");
+    assert_durability_summary(&format!(r#"{text}"bc""#), "valid 3/3/0");
+    assert_durability_summary(&format!(r#"{text}"b""#), "violated lost 3/2/1");
+    assert_durability_summary(&format!(r#"{text}"ac""#), "violated lost 3/2/1");
 }
 
 #[test]
 fn counters() {
-    assert_durability("add 1; ?add 2; read nil -> 0; !read nil -> 3", "valid 1/1/0");
-    assert_durability("add 1; add 1; add 1; !read nil -> 1", "violated out-of-bounds 3/1/2");
-    assert_durability("add 1; !read nil -> 2", "violated out-of-bounds 1/1/0");
-    assert_durability("add 1; read nil -> 1", "unknown 1/0/0");
+    assert_durability_summary("add 1; ?add 2; read nil -> 0; !read nil -> 3", "valid 1/1/0");
+    assert_durability_summary(
+        "add 1; add 1; add 1; !read nil -> 1",
+        "violated out-of-bounds 3/1/2",
+    );
+    assert_durability_summary("add 1; !read nil -> 2", "violated out-of-bounds 1/1/0");
+    assert_durability_summary("add 1; read nil -> 1", "unknown 1/0/0");
 }
 
 #[test]
 fn queues_and_partitions() {
-    assert_durability("enqueue 1; enqueue 2; dequeue nil -> 2; !drain nil -> [1]", "valid 2/2/0");
-    assert_durability(
+    assert_durability_summary(
+        "enqueue 1; enqueue 2; dequeue nil -> 2; !drain nil -> [1]",
+        "valid 2/2/0",
+    );
+    assert_durability_summary(
         "enqueue 1; enqueue 2; !dequeue nil -> 2; !dequeue nil",
         "violated lost 2/1/1",
     );
-    assert_durability("enqueue 1; enqueue 2; !dequeue nil -> 1", "unknown 2/1/0");
-    assert_durability("enqueue 1; ?dequeue nil; !drain nil -> []", "valid 1/0/0");
-    assert_durability("enqueue 1; enqueue 2; ?drain nil; !drain nil -> []", "unknown 2/0/0");
-    assert_durability("enqueue 1; !drain nil -> [1 7]", "violated unexpected 1/1/0");
+    assert_durability_summary("enqueue 1; enqueue 2; !dequeue nil -> 1", "unknown 2/1/0");
+    assert_durability_summary("enqueue 1; ?dequeue nil; !drain nil -> []", "valid 1/0/0");
+    assert_durability_summary(
+        "enqueue 1; enqueue 2; ?drain nil; !drain nil -> []",
+        "unknown 2/0/0",
+    );
+    assert_durability_summary("enqueue 1; !drain nil -> [1 7]", "violated unexpected 1/1/0");
     let sends =
         "send [[:send :k 5]] -> [[:send :k [0 5]]]; send [[:send :k 6]] -> [[:send :k [1 6]]]";
-    assert_durability(&format!("{sends}; !poll [[:poll {{:k [[0 5] [1 6]]}}]]"), "valid 2/2/0");
-    assert_durability(
+    assert_durability_summary(
+        &format!("{sends}; !poll [[:poll {{:k [[0 5] [1 6]]}}]]"),
+        "valid 2/2/0",
+    );
+    assert_durability_summary(
         &format!("{sends}; !poll [[:poll {{:k [[1 6]]}}]]"),
         "violated lost-write 2/1/1",
     );
-    assert_durability(&format!("{sends}; !poll [[:poll {{:k [[0 5]]}}]]"), "violated unseen 2/1/1");
-    assert_durability(sends, "unknown 2/0/0");
+    assert_durability_summary(
+        &format!("{sends}; !poll [[:poll {{:k [[0 5]]}}]]"),
+        "violated unseen 2/1/1",
+    );
+    assert_durability_summary(sends, "unknown 2/0/0");
 }

@@ -82,10 +82,14 @@ fn json_events_are_read_in_any_layout() {
     let lines = format!("{}\n{}\n", events[0], events[1]);
     for text in [events.to_string(), format!("{events:#}"), lines] {
         let recording = parse_history(&text).expect(&text);
-        assert!(recording.is_complete() && recording.closed() == text.starts_with('['), "{text}");
+        assert!(
+            recording.is_input_complete()
+                && recording.is_outer_list_closed() == text.starts_with('['),
+            "{text}"
+        );
         assert_eq!(judge_text(&text, &options_at_level(None)).verdict, "linearizable", "{text}");
     }
-    assert!(!parse_history(&format!("[{}", events[0])).expect("a prefix").is_complete());
+    assert!(!parse_history(&format!("[{}", events[0])).expect("a prefix").is_input_complete());
     assert!(parse_history(&format!("[{}, 7]", events[0])).is_err());
     let history = json!({"id": 1, "init": {"type": 1}, "ops": [{"f": "read"}]});
     assert_eq!(Sniffer::default().feed_line(&history.to_string()), Some(Dialect::Jsonl));

@@ -52,7 +52,7 @@ const QUEUE_SPEC: SequentialSpec = SequentialSpec {
         })
     },
 };
-const REPEATING_QUEUE_SPEC: SequentialSpec = SequentialSpec {
+const DUPLICATE_VALUES_QUEUE_SPEC: SequentialSpec = SequentialSpec {
     generate_request: |dice, fresh| random_read_or_write(dice, "dequeue", "enqueue", fresh % 3),
     ..QUEUE_SPEC
 };
@@ -99,7 +99,7 @@ const MODEL_SPECS: [(Model, SequentialSpec); 7] = [
     (Model::Set, SET_SPEC),
     (Model::Counter, COUNTER_SPEC),
     (Model::Queue, QUEUE_SPEC),
-    (Model::Queue, REPEATING_QUEUE_SPEC),
+    (Model::Queue, DUPLICATE_VALUES_QUEUE_SPEC),
     (Model::Mutex, MUTEX_SPEC),
     (Model::MultiRegister, MULTI_REGISTER_SPEC),
     (Model::Kv, RANGE_KV_SPEC),

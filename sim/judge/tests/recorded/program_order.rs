@@ -29,8 +29,8 @@ enum KvAction {
 #[derive(Clone, Copy, Debug)]
 struct KvOp {
     action: KvAction,
-    call: usize,
-    ret: usize,
+    call_position: usize,
+    return_position: usize,
     completion_type: JepsenEventType,
     predecessor: Option<usize>,
     is_final: bool,
@@ -51,9 +51,10 @@ fn judge_ops(ops: &[KvOp], level: Option<Consistency>, budget: u64) -> Report {
                 ("cas", Datum::List(vec![int_or_nil(old), int_or_nil(new)]), Datum::Bool(done))
             }
         };
-        for (time, kind, value) in
-            [(op.call, JepsenEventType::Invoke, input), (op.ret, op.completion_type, output)]
-        {
+        for (time, kind, value) in [
+            (op.call_position, JepsenEventType::Invoke, input),
+            (op.return_position, op.completion_type, output),
+        ] {
             let mut entry = JepsenEvent::new(kind, f);
             entry.process = Some(i.to_string());
             entry.key = Some(Datum::Int(0));
@@ -82,8 +83,8 @@ fn small_random_history(seed: u64) -> Vec<KvOp> {
             3..6 => KvAction::Get(rng.below(values)),
             _ => KvAction::Cas(rng.below(values), rng.below(values), rng.below(3) > 0),
         };
-        let ret = 3 + i;
-        let call = if rng.below(2) == 0 { 0 } else { rng.below(ret + 1) };
+        let return_position = 3 + i;
+        let call_position = if rng.below(2) == 0 { 0 } else { rng.below(return_position + 1) };
         let completion_type = [JepsenEventType::Info, JepsenEventType::Fail]
             .get(rng.below(10))
             .copied()
@@ -92,7 +93,14 @@ fn small_random_history(seed: u64) -> Vec<KvOp> {
             .checked_sub(1 + rng.below(3))
             .filter(|after| ops[*after].completion_type == JepsenEventType::Ok);
         let is_final = matches!(action, KvAction::Get(_)) && rng.below(3) > 0;
-        ops.push(KvOp { action, call, ret, completion_type, predecessor, is_final });
+        ops.push(KvOp {
+            action,
+            call_position,
+            return_position,
+            completion_type,
+            predecessor,
+            is_final,
+        });
     }
     ops
 }
@@ -100,7 +108,7 @@ fn small_random_history(seed: u64) -> Vec<KvOp> {
 /// `[a][b]`: whether `a` definitely precedes `b`.
 fn precedence_closure(ops: &[KvOp]) -> Vec<Vec<bool>> {
     let edge = |a: usize, b: &KvOp| {
-        ops[a].completion_type == JepsenEventType::Ok && ops[a].ret < b.call
+        ops[a].completion_type == JepsenEventType::Ok && ops[a].return_position < b.call_position
             || b.predecessor == Some(a)
     };
     let mut before: Vec<Vec<bool>> =
@@ -150,7 +158,9 @@ fn brute_force_durable(ops: &[KvOp], before: &[Vec<bool>]) -> bool {
             let current = |write: usize| !owed().any(|later| before[write][later]);
             found == 0 && owed().count() == 0
                 || all().any(|w| {
-                    written(w) == Some(found) && ops[w].call <= ops[read].ret && current(w)
+                    written(w) == Some(found)
+                        && ops[w].call_position <= ops[read].return_position
+                        && current(w)
                 })
         })
 }
@@ -183,18 +193,21 @@ fn verdicts_equal_those_of_brute_force() {
 fn an_unusable_edge_is_ignored() {
     let put = KvOp {
         action: KvAction::Put(1),
-        call: 0,
-        ret: 2,
+        call_position: 0,
+        return_position: 2,
         completion_type: JepsenEventType::Ok,
         predecessor: None,
         is_final: false,
     };
-    let get = KvOp { action: KvAction::Get(0), ret: 3, predecessor: Some(0), ..put };
+    let get = KvOp { action: KvAction::Get(0), return_position: 3, predecessor: Some(0), ..put };
     let verdict = |ops: [KvOp; 2]| judge_ops(&ops, None, judge::BUDGET).verdict;
     assert_eq!(verdict([put, get]), "violated");
     assert_eq!(verdict([put, KvOp { predecessor: Some(9), ..get }]), "linearizable");
     assert_eq!(verdict([put, KvOp { predecessor: Some(1), ..get }]), "linearizable");
-    assert_eq!(verdict([KvOp { ret: 4, predecessor: Some(1), ..put }, get]), "linearizable");
+    assert_eq!(
+        verdict([KvOp { return_position: 4, predecessor: Some(1), ..put }, get]),
+        "linearizable"
+    );
     assert_eq!(
         verdict([KvOp { completion_type: JepsenEventType::Info, ..put }, get]),
         "linearizable"
@@ -226,19 +239,19 @@ fn chained_history(count: usize, total: usize, buffered: bool, mixed: bool) -> V
             if mixed && rng.below(50) == 0 { JepsenEventType::Info } else { JepsenEventType::Ok };
         ops.push(KvOp {
             action,
-            call: 0,
-            ret: i + delay,
+            call_position: 0,
+            return_position: i + delay,
             completion_type,
             predecessor: last[chain],
             is_final: false,
         });
         last[chain] = if completion_type == JepsenEventType::Ok { Some(i) } else { last[chain] };
     }
-    let call = 4 * total;
+    let call_position = 4 * total;
     ops.push(KvOp {
         action: KvAction::Get(value),
-        call,
-        ret: call,
+        call_position,
+        return_position: call_position,
         completion_type: JepsenEventType::Ok,
         predecessor: None,
         is_final: true,

@@ -33,8 +33,8 @@ impl Lcg {
 /// An operation that did not fail, with its response and return position if it completed.
 pub struct GeneratedOp {
     request: OpRequest,
-    call: usize,
-    response: Option<(String, usize)>,
+    call_position: usize,
+    response_and_position: Option<(String, usize)>,
 }
 
 /// Generates `count` operations by `processes` processes. Returns the log text and the operations.
@@ -63,9 +63,9 @@ pub fn generate_history(
                 write("invoke", request.0, &request.1);
                 open.insert(process, (request, now, None));
             }
-            Some((request, call, _)) if rng.below(count.min(100) * 3) == 0 => {
+            Some((request, call_position, _)) if rng.below(count.min(100) * 3) == 0 => {
                 write("info", request.0, "nil");
-                done.push(GeneratedOp { request, call, response: None });
+                done.push(GeneratedOp { request, call_position, response_and_position: None });
             }
             Some((request, call, None)) => {
                 if inject_anomalies {
@@ -76,9 +76,13 @@ pub fn generate_history(
                 open.insert(process, (request, call, Some(response)));
             }
             Some((request, _, Some(None))) => write("fail", request.0, "nil"),
-            Some((request, call, Some(Some(response)))) => {
+            Some((request, call_position, Some(Some(response)))) => {
                 write("ok", request.0, &response);
-                done.push(GeneratedOp { request, call, response: Some((response, now)) });
+                done.push(GeneratedOp {
+                    request,
+                    call_position,
+                    response_and_position: Some((response, now)),
+                });
             }
         }
     }
@@ -92,14 +96,18 @@ pub fn has_valid_order(
     left: &[&GeneratedOp],
     timed: bool,
 ) -> bool {
-    let first = left.iter().filter_map(|op| op.response.as_ref().map(|(_, ret)| *ret)).min();
+    let first =
+        left.iter().filter_map(|op| op.response_and_position.as_ref().map(|(_, ret)| *ret)).min();
     let Some(first) = first else { return true };
-    (0..left.len()).filter(|i| !timed || left[*i].call < first).any(|i| {
+    (0..left.len()).filter(|i| !timed || left[*i].call_position < first).any(|i| {
         let mut state = state.clone();
         let mut rest = left.to_vec();
         let op = rest.remove(i);
         let response = (spec.apply_request)(&mut state, &op.request);
-        let fits = op.response.as_ref().is_none_or(|(given, _)| Some(given) == response.as_ref());
+        let fits = op
+            .response_and_position
+            .as_ref()
+            .is_none_or(|(given, _)| Some(given) == response.as_ref());
         fits && has_valid_order(spec, &state, &rest, timed)
     })
 }

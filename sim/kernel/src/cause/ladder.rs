@@ -155,7 +155,7 @@ pub fn search_instants(
             if stop.load(Ordering::Relaxed) {
                 return Ok(InstantSearchResult { measured_instants, is_complete: false });
             }
-            let rung = measure_instant(case, at)?;
+            let rung = run_branches_at(case, at)?;
             on_rung(&rung);
             measured_instants.push(rung);
         }
@@ -169,7 +169,7 @@ pub fn search_instants(
     Ok(InstantSearchResult { measured_instants, is_complete: true })
 }
 
-fn measure_instant(case: &Case, at: Time) -> Result<Rung, String> {
+fn run_branches_at(case: &Case, at: Time) -> Result<Rung, String> {
     let next = AtomicUsize::new(1);
     let failed = AtomicUsize::new(0);
     let error = std::sync::Mutex::new(None);

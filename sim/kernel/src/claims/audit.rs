@@ -62,7 +62,7 @@ pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
 pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     let mut problems = Vec::new();
     check_claim_rows(all, reports, &mut problems);
-    check_fitted_rows(all, &mut problems);
+    check_fitted_roles(all, &mut problems);
     let mut add_problem = |scenario: &Scenario, key: &str, text: String| {
         let place = scenario.effective.iter().find(|e| e.key == "title");
         let place = place.map_or_else(|| scenario.name.clone(), |e| e.origin.clone());
@@ -133,7 +133,7 @@ fn check_claim_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Ve
 
 /// Checks that the rows with the role `fitted` are exactly those that constants list in
 /// `fitted_on`.
-fn check_fitted_rows(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
+fn check_fitted_roles(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
     let names: Vec<String> = all.iter().flat_map(|s| &s.claims.rows).map(ClaimRow::name).collect();
     // Scenarios share profiles, so deduplicate the constants to report each problem once.
     let constants: BTreeMap<&str, &Constant> =
@@ -179,7 +179,7 @@ fn constants_fitted_to<'a>(scenario: &'a Scenario, row: &ClaimRow) -> Vec<&'a Co
 /// Returns the constants that a row depends on. A fitted row depends on those fitted to it, and an
 /// input on none. Any other row depends on the CPU costs that its runs were charged, and on every
 /// other fitted constant.
-pub fn row_dependencies<'a>(
+pub fn constants_affecting_row<'a>(
     scenario: &'a Scenario,
     row: &ClaimRow,
     charged: &[String],
@@ -194,7 +194,7 @@ pub fn row_dependencies<'a>(
 /// Returns the profile's CPU costs for the kinds of work in `charged`, and all of its other
 /// constants that are fitted to some row.
 pub fn uncertain_constants<'a>(scenario: &'a Scenario, charged: &[String]) -> Vec<&'a Constant> {
-    let uses = |c: &&Constant| match c.price_of() {
+    let uses = |c: &&Constant| match c.work_kind() {
         Some(kind) => charged.iter().any(|k| k == kind),
         None => !c.fitted_on.is_empty(),
     };
@@ -203,6 +203,6 @@ pub fn uncertain_constants<'a>(scenario: &'a Scenario, charged: &[String]) -> Ve
 
 // Released names.
 #[doc(hidden)]
-pub use self::row_dependencies as rests_on;
+pub use self::constants_affecting_row as rests_on;
 #[doc(hidden)]
 pub use self::uncertain_constants as uncertain;

@@ -64,7 +64,7 @@ impl ReportLayout {
         if title.is_empty() {
             r.add_problem("title", "a report needs a `title`");
         }
-        // Accept the key `number`, which only `Registry::report` uses.
+        // Accept the key `number`, which only `Registry::lookup_published_report` uses.
         r.read_scalar("", "number");
         let tables =
             (0..doc.count_tables("table")).map(|i| read_table(&mut r, i, claimed)).collect();

@@ -27,7 +27,7 @@ pub(super) struct HistoryReader<'a> {
     buffered_lines: Vec<RawLine>,
     buffered_bytes: usize,
     dialect: Option<Dialect>,
-    recording: Option<Recording>,
+    parsed_history: Option<Recording>,
     line_number: u64,
     /// Whether any JSONL line has been checked or reported as invalid.
     saw_jsonl_line: bool,
@@ -49,7 +49,7 @@ impl<'a> HistoryReader<'a> {
             buffered_lines: Vec::new(),
             buffered_bytes: 0,
             dialect: None,
-            recording: None,
+            parsed_history: None,
             line_number: 0,
             saw_jsonl_line: false,
         }
@@ -89,7 +89,7 @@ impl<'a> HistoryReader<'a> {
 
     fn set_dialect(&mut self, dialect: Dialect) -> Result<(), Error> {
         self.dialect = Some(dialect);
-        self.recording = (dialect != Dialect::Jsonl).then(|| Recording::new(dialect));
+        self.parsed_history = (dialect != Dialect::Jsonl).then(|| Recording::new(dialect));
         std::mem::take(&mut self.buffered_lines).iter().try_for_each(|line| self.process_line(line))
     }
 
@@ -103,7 +103,7 @@ impl<'a> HistoryReader<'a> {
                 recorded::escape_and_truncate(why, 1_000)
             )
         };
-        if let Some(recording) = &mut self.recording {
+        if let Some(recording) = &mut self.parsed_history {
             let result = match (self.dialect, line) {
                 // A log may contain arbitrary bytes between its events.
                 (Some(Dialect::Log), Some(bytes)) => {
@@ -116,10 +116,13 @@ impl<'a> HistoryReader<'a> {
         match parse_jsonl_line(line, self.options) {
             Ok(None) => return Ok(()),
             Ok(Some(recorded::Line::History(history))) => {
-                self.emit(HistoryCheckEvent::Judged(&history, &history.judge(self.options.budget)));
+                self.emit(HistoryCheckEvent::JsonlVerdict(
+                    &history,
+                    &history.judge(self.options.budget),
+                ));
             }
             Ok(Some(recorded::Line::Judged(id, report))) => {
-                self.emit(HistoryCheckEvent::Reported(&id, &report))
+                self.emit(HistoryCheckEvent::RecordedVerdict(&id, &report))
             }
             // The file is pretty-printed JSON, so every following line would be invalid too.
             Err(_) if !self.saw_jsonl_line && line.as_deref().is_some_and(starts_pretty_json) => {
@@ -139,18 +142,18 @@ impl<'a> HistoryReader<'a> {
 
     /// Whether the list that encloses the history's operations has been closed.
     pub(super) fn is_operation_list_closed(&self) -> bool {
-        self.recording.as_ref().is_some_and(Recording::closed)
+        self.parsed_history.as_ref().is_some_and(Recording::is_outer_list_closed)
     }
 
     /// Returns whether there is a violation that no later line can undo. Unless `force` is set, the
     /// history is checked only if it has grown by half since the last check.
     pub(super) fn check_so_far(&mut self, force: bool) -> Result<bool, Error> {
         if let Some(recording) =
-            self.recording.as_mut().filter(|so_far| force || so_far.is_watch_due())
+            self.parsed_history.as_mut().filter(|so_far| force || so_far.is_watch_due())
         {
             let report = recording.watch(self.options);
             if let Some(report) = report.map_err(|why| self.file_error(&why))? {
-                self.emit(HistoryCheckEvent::Reported(
+                self.emit(HistoryCheckEvent::RecordedVerdict(
                     &Value::from(self.file_name.as_str()),
                     &report,
                 ));
@@ -165,13 +168,13 @@ impl<'a> HistoryReader<'a> {
         if self.dialect.is_none() {
             self.set_dialect(Dialect::Jsonl)?;
         }
-        match &self.recording {
+        match &self.parsed_history {
             None if self.saw_jsonl_line => Ok(()),
             None => Err(self.file_error(
                 "no history found; expected one history per line (see `judge --help` for the \
                  formats)",
             )),
-            Some(recording) if require_complete && !recording.is_complete() => Err(self
+            Some(recording) if require_complete && !recording.is_input_complete() => Err(self
                 .file_error(
                     "the file ends inside a map or list; use `--watch --idle 1` to check the \
                  incomplete history",
@@ -181,7 +184,7 @@ impl<'a> HistoryReader<'a> {
             }
             Some(recording) => {
                 let report = recording.judge(self.options).map_err(|why| self.file_error(&why))?;
-                self.emit(HistoryCheckEvent::Reported(
+                self.emit(HistoryCheckEvent::RecordedVerdict(
                     &Value::from(self.file_name.as_str()),
                     &report,
                 ));

@@ -9,10 +9,10 @@ use serde_json::Value;
 #[derive(Clone, Copy, Debug)]
 pub enum HistoryCheckEvent<'a> {
     /// The verdict on a JSONL line of a register, key-value, log or kafka model.
-    Judged(&'a History, &'a Judgement),
+    JsonlVerdict(&'a History, &'a Judgement),
     /// The verdict on any other history, with its id: the file name, or the JSON value given in its
     /// line.
-    Reported(&'a Value, &'a Report),
+    RecordedVerdict(&'a Value, &'a Report),
     /// A JSONL line that could not be read: its position and the reason. The other lines are still checked.
     BadLine(&'a str),
 }
@@ -37,8 +37,8 @@ pub struct HistoryTally {
 impl HistoryTally {
     pub(super) fn add(&mut self, event: HistoryCheckEvent<'_>) {
         match event {
-            HistoryCheckEvent::Judged(_, judgement) => self.count_ruling(judgement.verdict),
-            HistoryCheckEvent::Reported(_, report) => {
+            HistoryCheckEvent::JsonlVerdict(_, judgement) => self.count_ruling(judgement.verdict),
+            HistoryCheckEvent::RecordedVerdict(_, report) => {
                 self.count_ruling(report.ruling);
                 self.weakly_valid += usize::from(report.verdict != report.ruling.as_str());
             }

@@ -13,10 +13,10 @@ use seed::doc::{Problem, RawValue, TomlDoc};
 use super::{Library, LoadError, read_text_file};
 
 /// The name prefix of files of measured CPU costs.
-pub const MEASURED_COSTS_PREFIX: &str = "measured_";
+pub const MEASURED_COSTS_FILE_PREFIX: &str = "measured_";
 
 /// The `--set` keys that select another file of measured costs.
-pub(super) const MEASURED_COSTS_KEYS: [&str; 2] = ["measured", "profile.measured"];
+pub(super) const MEASURED_COSTS_SET_KEYS: [&str; 2] = ["measured", "profile.measured"];
 
 impl Library {
     /// Returns the names of all profiles, including files of measured costs.
@@ -39,7 +39,7 @@ impl Library {
     /// Fails if a file is missing, unreadable or invalid.
     pub fn profile(&self, name: &str) -> Result<TomlDoc, LoadError> {
         let doc = TomlDoc::default();
-        if name.starts_with(MEASURED_COSTS_PREFIX) {
+        if name.starts_with(MEASURED_COSTS_FILE_PREFIX) {
             return self.load_profile_file(&doc, "", name);
         }
         let profile = self.load_profile_file(&doc, "", name)?;
@@ -50,7 +50,7 @@ impl Library {
     /// `profile.measured`, that overrides the profile's own value.
     pub(super) fn add_profile(&self, doc: &mut TomlDoc) -> Result<(), LoadError> {
         let Some(name) = scalar_value(doc, "profile") else { return Ok(()) };
-        if name.starts_with(MEASURED_COSTS_PREFIX) {
+        if name.starts_with(MEASURED_COSTS_FILE_PREFIX) {
             let text = format!(
                 "`{name}` is a file of measured CPU costs, not a profile; import it into a \
                  profile with measured = \"{name}\""
@@ -69,10 +69,10 @@ impl Library {
     /// Adds the measured costs that the profile imports, as defaults for its own constants.
     fn with_measured_costs(&self, mut profile: TomlDoc) -> Result<TomlDoc, LoadError> {
         if let Some(name) = scalar_value(&profile, "profile.measured") {
-            if !name.starts_with(MEASURED_COSTS_PREFIX) {
+            if !name.starts_with(MEASURED_COSTS_FILE_PREFIX) {
                 let text = format!(
                     "`{name}` is not a file of measured CPU costs; expected a name of the \
-                     form `{MEASURED_COSTS_PREFIX}*`"
+                     form `{MEASURED_COSTS_FILE_PREFIX}*`"
                 );
                 return Err(error_at_key(&profile, "profile.measured", text));
             }
@@ -138,7 +138,7 @@ fn error_at_key(doc: &TomlDoc, key: &str, text: String) -> LoadError {
 
 // Released names.
 #[doc(hidden)]
-pub use self::MEASURED_COSTS_PREFIX as MEASURED;
+pub use self::MEASURED_COSTS_FILE_PREFIX as MEASURED;
 
 #[cfg(test)]
 mod tests {

@@ -94,7 +94,7 @@ pub struct ShrinkResult {
 /// A failing seed whose faults, replayed as an exact plan, reproduce the failure.
 pub struct Shrinker {
     runner: CandidateRunner,
-    result: ShrinkResult,
+    initial_result: ShrinkResult,
 }
 
 impl Shrinker {
@@ -127,7 +127,7 @@ impl Shrinker {
         // moves.
         let is_instant = matches!(failure.class, FailureClass::Safety | FailureClass::Panic);
         runner.deadline_ns = is_instant.then_some(smallest_case.virtual_ns + FAILURE_DELAY_MAX_NS);
-        let result = ShrinkResult {
+        let initial_result = ShrinkResult {
             scenario: scenario.clone(),
             seed,
             failure,
@@ -137,12 +137,12 @@ impl Shrinker {
             runs: 1,
             stopped_early: false,
         };
-        Ok(Shrinker { runner, result })
+        Ok(Shrinker { runner, initial_result })
     }
 
     /// The result before any step.
     pub fn initial_result(&self) -> &ShrinkResult {
-        &self.result
+        &self.initial_result
     }
 
     /// Searches until nothing improves, the budget is spent or `stop` returns true. `progress`
@@ -153,18 +153,23 @@ impl Shrinker {
         stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(&ShrinkResult),
     ) -> ShrinkResult {
-        let Shrinker { runner, result } = self;
+        let Shrinker { runner, initial_result: result } = self;
         let start = result.smallest_case.clone();
-        let mut search =
-            BudgetedJudge { runner, budget, should_stop: stop, on_progress: progress, result };
+        let mut search = BudgetedJudge {
+            runner,
+            budget,
+            should_stop: stop,
+            on_progress: progress,
+            result_so_far: result,
+        };
         let smallest_case = shrink(start, &mut search);
-        ShrinkResult { smallest_case, ..search.result }
+        ShrinkResult { smallest_case, ..search.result_so_far }
     }
 }
 
 /// Shrinks a failing seed for `time`, and returns the numbers of remaining faults and operations.
 /// Returns `None` if the seed does not fail, or if its faults do not reproduce the failure.
-pub fn shrink_and_measure(
+pub fn shrunk_size(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
@@ -197,7 +202,7 @@ struct BudgetedJudge<'a> {
     budget: ShrinkBudget,
     should_stop: ShouldStopFn<'a>,
     on_progress: &'a mut dyn FnMut(&ShrinkResult),
-    result: ShrinkResult,
+    result_so_far: ShrinkResult,
 }
 
 impl ShrinkJudge for BudgetedJudge<'_> {
@@ -211,11 +216,11 @@ impl ShrinkJudge for BudgetedJudge<'_> {
             || Instant::now() >= self.budget.deadline
             || (self.should_stop)()
         {
-            self.result.stopped_early = true;
+            self.result_so_far.stopped_early = true;
             return None;
         }
         self.budget.runs_max -= count;
-        self.result.runs += count;
+        self.result_so_far.runs += count;
         let trial = &self.runner;
         if let [case] = cases {
             return Some(vec![trial.try_case(case)]);
@@ -232,12 +237,12 @@ impl ShrinkJudge for BudgetedJudge<'_> {
     }
 
     fn improved(&mut self, name: &'static str, best: &FailingCase) {
-        self.result.smallest_case = best.clone();
-        self.result.steps.push(ShrinkStep {
+        self.result_so_far.smallest_case = best.clone();
+        self.result_so_far.steps.push(ShrinkStep {
             name,
             size_after: FailingRunSize::of(best),
-            runs_so_far: self.result.runs,
+            runs_so_far: self.result_so_far.runs,
         });
-        (self.on_progress)(&self.result);
+        (self.on_progress)(&self.result_so_far);
     }
 }

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 
 use seed::Time;
 use seed::outcome::{FailureClass, Outcome};
-use seed::plan::{FiredFault, LatencyMode, Mask, Op, Plan, When};
+use seed::plan::{FiredFault, JitterMode, Mask, Op, Plan, When};
 use seed::scenario::{Scenario, Symptom};
 
 /// While a plan has more (faults, operations) than this, dropping is retried under other
@@ -129,7 +129,7 @@ pub trait ShrinkJudge {
 pub fn shrink(start: FailingCase, judge: &mut dyn ShrinkJudge) -> FailingCase {
     let mut work = ShrinkState {
         smallest_case: start,
-        known_ops: BTreeSet::new(),
+        issued_ops: BTreeSet::new(),
         judge,
         out_of_budget: false,
         interleavings_per_case: 1,
@@ -162,7 +162,7 @@ struct ShrinkState<'a> {
     smallest_case: FailingCase,
     /// Every operation that any best run so far has issued. An operation mask is built over this
     /// set.
-    known_ops: BTreeSet<Op>,
+    issued_ops: BTreeSet<Op>,
     judge: &'a mut dyn ShrinkJudge,
     out_of_budget: bool,
     /// The number of interleavings under which each candidate is tried.
@@ -235,7 +235,7 @@ impl ShrinkState<'_> {
 
     fn remove_jitter(&mut self) -> bool {
         let plan = self.best_plan();
-        plan.sky != LatencyMode::Calm && self.try_adopt(Plan { sky: LatencyMode::Calm, ..plan })
+        plan.sky != JitterMode::Calm && self.try_adopt(Plan { sky: JitterMode::Calm, ..plan })
     }
 
     /// Tries to end the load phase after an eighth, a quarter, a half or three quarters of its
@@ -261,8 +261,8 @@ impl ShrinkState<'_> {
     /// Drops whole clients first, then single operations.
     fn drop_ops(&mut self) -> bool {
         // An operation that a `Mask::Keeps` omits is never issued, and all others are in this set.
-        self.known_ops.extend(self.smallest_case.asked.iter().copied());
-        let known = self.known_ops.clone();
+        self.issued_ops.extend(self.smallest_case.asked.iter().copied());
+        let known = self.issued_ops.clone();
         let build = |plan: &Plan, groups: &[BTreeSet<Op>]| {
             let kept = groups.iter().flatten().copied().collect();
             Plan { mask: Mask::keeping(&kept, &known), ..plan.clone() }
@@ -330,7 +330,7 @@ impl ShrinkState<'_> {
     }
 
     /// Counts the other interleavings under which a case also fails.
-    fn failing_interleavings(&mut self, case: &ShrinkCase) -> usize {
+    fn count_failing_interleavings(&mut self, case: &ShrinkCase) -> usize {
         let others = (0..).filter(|w| *w != case.weave).take(ROBUSTNESS_INTERLEAVINGS);
         let cases: Vec<ShrinkCase> =
             others.map(|weave| ShrinkCase { weave, plan: case.plan.clone() }).collect();
@@ -348,7 +348,7 @@ impl ShrinkState<'_> {
     /// interleavings.
     fn use_event_triggers(&mut self) -> bool {
         let case = self.smallest_case.case.clone();
-        let mut best_score = self.failing_interleavings(&case);
+        let mut best_score = self.count_failing_interleavings(&case);
         let mut improved = false;
         for (i, when) in self.judge.events(&case) {
             if self.out_of_budget || best_score == ROBUSTNESS_INTERLEAVINGS {
@@ -361,7 +361,7 @@ impl ShrinkState<'_> {
                 continue;
             }
             let case = self.smallest_case.case.clone();
-            let score = self.failing_interleavings(&case);
+            let score = self.count_failing_interleavings(&case);
             if score > best_score && !self.out_of_budget {
                 (best_score, improved) = (score, true);
             } else {

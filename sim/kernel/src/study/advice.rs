@@ -165,7 +165,7 @@ impl StudyTable {
         let dominates = |a: usize, b: usize| {
             let (Some(x), Some(y)) = (&means[a], &means[b]) else { return false };
             let no_worse = x.iter().zip(y).all(|(x, y)| x <= y);
-            feasible[a] && self.same_group(a, b, by) && no_worse && x != y
+            feasible[a] && self.in_same_group(a, b, by) && no_worse && x != y
         };
         let on_front = |b: usize| {
             let is_candidate = !study.minimise.is_empty() && feasible[b] && means[b].is_some();
@@ -180,7 +180,7 @@ impl StudyTable {
         self.pareto_front(study)
     }
 
-    fn same_group(&self, a: usize, b: usize, by: &[usize]) -> bool {
+    fn in_same_group(&self, a: usize, b: usize, by: &[usize]) -> bool {
         by.iter().all(|p| self.cells[a].params[*p] == self.cells[b].params[*p])
     }
 
@@ -189,7 +189,7 @@ impl StudyTable {
         let Some(recommend) = &study.recommend else { return Vec::new() };
         let mut out = Vec::new();
         for first in 0..self.cells.len() {
-            let in_group = |i: &usize| self.same_group(first, *i, &recommend.by);
+            let in_group = |i: &usize| self.in_same_group(first, *i, &recommend.by);
             if (0..first).any(|i| in_group(&i)) {
                 continue;
             }
@@ -241,7 +241,7 @@ impl StudyTable {
         } else if let Some(next) = others.first() {
             text.push_str(&format!(
                 " {}",
-                self.describe_margin(study, recommend, (best, *next), group)
+                self.describe_runner_up_margin(study, recommend, (best, *next), group)
             ));
         }
         for row in &recommend.against {
@@ -322,7 +322,7 @@ impl StudyTable {
     }
 
     /// Describes the margin between the best cell and the next best.
-    fn describe_margin(
+    fn describe_runner_up_margin(
         &self,
         study: &Study,
         recommend: &RecommendationRule,

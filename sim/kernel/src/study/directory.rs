@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::StudyRunRow;
 use crate::error::Error;
-use crate::hash::build_hash;
+use crate::hash::executable_hash;
 use crate::json;
 use crate::result_store::{
     OnEnvelopeMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
@@ -64,7 +64,7 @@ impl StudyStore {
     pub fn open(dir: &Path, foreign: OnEnvelopeMismatch) -> Result<OpenedStudyStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock_directory(dir)?;
-        let program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
+        let program = executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
         let envelope = StudyEnvelope {
             schema: SCHEMA_VERSION,
             tool: env!("CARGO_PKG_VERSION").to_string(),

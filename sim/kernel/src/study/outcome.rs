@@ -26,7 +26,7 @@ pub struct StudyResult {
     /// The worst exit code of the runs that ended early, or 0.
     pub exit_code: i32,
     /// The name of this program, for commands that rerun a seed.
-    pub program_name: &'static str,
+    pub cli_name: &'static str,
 }
 
 /// Runs that failed in the same way.
@@ -50,7 +50,7 @@ impl StudyResult {
         keys: &[String],
         seeds: Range<u64>,
         store: &StudyStore,
-        program_name: &'static str,
+        cli_name: &'static str,
     ) -> StudyResult {
         let columns = &loaded_study.study.columns;
         let mut table = StudyTable { cells: Vec::new(), units: vec![None; columns.len()] };
@@ -92,7 +92,7 @@ impl StudyResult {
             failed_runs_per_cell,
             failures_by_kind,
             exit_code: worst_exit_code(codes),
-            program_name,
+            cli_name,
         }
     }
 }

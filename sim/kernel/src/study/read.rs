@@ -76,7 +76,7 @@ impl Study {
     pub fn read(name: &str, doc: &TomlDoc, registry: &Registry) -> Result<Study, Vec<Problem>> {
         let mut reader = SettingsReader::new(doc);
         let r = &mut reader;
-        let head: StudyTopLevelKeys = r.settings("", "");
+        let head: StudyTopLevelKeys = r.read_settings("", "");
         for (key, text) in [("title", &head.title), ("scenario", &head.scenario)] {
             if text.0.is_empty() {
                 r.add_problem(key, format!("a study needs `{key}`"));
@@ -96,7 +96,7 @@ impl Study {
             minimise.iter().filter_map(|n| find_column(r, "pareto.minimise", n, &columns));
         let minimise = minimise.collect();
         let recommend = read_recommendation_rule(r, &params, &columns, &design);
-        let turns = read_turns_constraint(r, &columns);
+        let turns = read_turns_table(r, &columns);
         let map = read_heat_map_spec(r, &params, &columns);
         r.finish();
         if !reader.problems.is_empty() {
@@ -304,7 +304,7 @@ fn read_constraints(r: &mut SettingsReader<'_>, columns: &[Column]) -> Vec<Const
     sections.filter_map(|section| read_constraint(r, &section, columns)).collect()
 }
 
-fn read_turns_constraint(r: &mut SettingsReader<'_>, columns: &[Column]) -> Option<Constraint> {
+fn read_turns_table(r: &mut SettingsReader<'_>, columns: &[Column]) -> Option<Constraint> {
     if r.doc.has_table("turns") { read_constraint(r, "turns", columns) } else { None }
 }
 
@@ -356,7 +356,7 @@ fn read_recommendation_rule(
     columns: &[Column],
     design: &StudyDesign,
 ) -> Option<RecommendationRule> {
-    let head: RecommendKeys = r.settings("recommend", "");
+    let head: RecommendKeys = r.read_settings("recommend", "");
     let by = r.read_list("recommend", "by");
     let by = by.iter().filter_map(|name| find_param(r, "recommend.by", name, params)).collect();
     let count = r.doc.count_tables("recommend.against");
@@ -398,7 +398,7 @@ fn read_heat_map_spec(
     params: &[Param],
     columns: &[Column],
 ) -> Option<HeatMapSpec> {
-    let head: HeatMapKeys = r.settings("map", "");
+    let head: HeatMapKeys = r.read_settings("map", "");
     if !r.doc.has_table("map") {
         return None;
     }

@@ -31,11 +31,11 @@ const MIN_TASKS_PER_WORKER: u64 = 8;
 #[non_exhaustive]
 pub struct StudyProgress {
     /// The number of runs to execute.
-    pub total: u64,
+    pub total_count: u64,
     /// The number of runs that have finished.
-    pub finished: u64,
+    pub finished_count: u64,
     /// The number of runs that ended early.
-    pub ended_early: u64,
+    pub ended_early_count: u64,
 }
 
 /// A study that has been validated but has not written any files yet.
@@ -116,7 +116,7 @@ impl<'a> StudyRunner<'a> {
             format_count(missing, "runs"),
             rate / seeds as f64
         ));
-        let program = self.session.registry.program();
+        let program = self.session.registry.launch_command();
         let result = StudyResult::new(
             self.loaded_study.clone(),
             &self.cell_hashes,
@@ -202,7 +202,7 @@ impl<'a> StudyRunner<'a> {
         &self,
         store: &mut StudyStore,
         tasks: VecDeque<StudyTask>,
-        total: u64,
+        total_count: u64,
         stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(StudyProgress),
     ) -> Result<(), Error> {
@@ -216,7 +216,7 @@ impl<'a> StudyRunner<'a> {
         );
         let has_error = AtomicBool::new(false);
         let should_stop = &|| stop() || has_error.load(Ordering::SeqCst);
-        let mut counts = StudyProgress { total, finished: 0, ended_early: 0 };
+        let mut counts = StudyProgress { total_count, finished_count: 0, ended_early_count: 0 };
         let mut first_error = None;
         progress(counts);
         WorkerPool { launch_config, jobs: config.jobs, should_stop }.run(
@@ -224,8 +224,8 @@ impl<'a> StudyRunner<'a> {
             &mut |message| {
                 let error = match message {
                     WorkerMessage::Result(row) => {
-                        counts.finished += 1;
-                        counts.ended_early += u64::from(!row.ran_to_completion());
+                        counts.finished_count += 1;
+                        counts.ended_early_count += u64::from(!row.ran_to_completion());
                         // A metric's unit is known only once a run has measured it.
                         let unit_of = |column: usize| Some((*row.data.get(column)?)?.1);
                         let mismatch = constraint_unit_error(&self.loaded_study.study, unit_of)

@@ -66,7 +66,7 @@ impl StudySpec {
 
     /// Loads the study and applies every override except those in `overrides`.
     pub fn load(&self, session: &Session) -> Result<Study, Error> {
-        let mut study = if self.names_a_scenario(session) {
+        let mut study = if self.target_is_scenario(session) {
             self.study_from_scenario(session)?
         } else {
             session.library.study(&self.name_or_path)?
@@ -105,7 +105,7 @@ impl StudySpec {
         Ok(study)
     }
 
-    fn names_a_scenario(&self, session: &Session) -> bool {
+    fn target_is_scenario(&self, session: &Session) -> bool {
         let Ok(text) = session.library.study_text(&self.name_or_path) else {
             return session.library.scenario_names().contains(&self.name_or_path);
         };

@@ -65,13 +65,13 @@ impl BatchEntry {
     ) -> Result<SweepResult, Error> {
         Ok(SweepResult::new(
             session,
-            &self.load_spec(session)?,
+            &self.load_run_spec(session)?,
             self.seeds.clone().into(),
             runs.tally,
         ))
     }
 
-    fn load_spec(&self, session: &Session) -> Result<LoadedSpec, Error> {
+    fn load_run_spec(&self, session: &Session) -> Result<LoadedSpec, Error> {
         LoadedSpec::new(
             session,
             RunSpec {
@@ -194,7 +194,7 @@ fn run_batch_entry(
     stop: ShouldStopFn<'_>,
     counters: &BatchProgress,
 ) -> Result<ScenarioRuns, Error> {
-    let loaded = entry.load_spec(session)?;
+    let loaded = entry.load_run_spec(session)?;
     let mut results = stored_results(session, entry)?;
     counters.finished_seeds.fetch_add(results.len() as u64, Ordering::Relaxed);
     let done = results.keys().copied().collect();

@@ -31,7 +31,7 @@ pub struct SweepConfig {
     pub shard: Shard,
     /// Whether to stop starting seeds after the scenario's `ci.seconds`. The sweep then fails if
     /// fewer than `ci.seeds` have finished.
-    pub time_limited: bool,
+    pub apply_ci_time_limit: bool,
     /// How seeds are run.
     pub workers: WorkerConfig,
     /// Where results are stored.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::spec::LoadedSpec;
 use crate::error::Error;
 use crate::external_programs::external_programs_hash;
-use crate::hash::{build_hash, scenario_digest, short_hash};
+use crate::hash::{executable_hash, scenario_digest, short_hash};
 use crate::origin::{RunOrigin, build_id};
 use crate::seeds::SeedSet;
 
@@ -67,7 +67,8 @@ impl SweepEnvelope {
             let digest = scenario_digest(scenario, |key| top_level_table(key) == table);
             (table.to_string(), digest.hex()[..8].to_string())
         };
-        let mut program = build_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
+        let mut program =
+            executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
         program.extend(external_programs_hash(scenario));
         Ok(SweepEnvelope {
             schema: SCHEMA_VERSION,

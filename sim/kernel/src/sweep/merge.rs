@@ -61,7 +61,7 @@ pub fn merge_sweeps(
     let run_spec = run_spec_from_envelope(&union.envelope)?;
     // The stored arguments already include whatever the sweep took from its plan.
     let mut as_stored = run_spec.clone();
-    as_stored.changes.plan_faults_only = true;
+    as_stored.changes.ignore_plan_settings = true;
     let loaded = LoadedSpec::new(session, as_stored)?;
     let scenario = &loaded.scenario;
     let local_envelope = SweepEnvelope::new(&loaded, &union.seeds)?;
@@ -78,7 +78,7 @@ pub fn merge_sweeps(
         observer(SweepEvent::Seed { result: &result, json: line });
     }
     let mut merge_gaps = Vec::from_iter(missing_seeds(&union));
-    merge_gaps.extend(incomplete_shards(&union, &run_spec, session.registry.program()));
+    merge_gaps.extend(incomplete_shards(&union, &run_spec, session.registry.launch_command()));
     merge_gaps.extend(union.dirs_without_sweep.iter().cloned().map(MergeGap::DirWithoutSweep));
     // Replaying saved plans with this build proves nothing about the results of a different build.
     let replayed_plans = match build_mismatch {

@@ -85,7 +85,7 @@ impl SweepResult {
         SweepResult {
             run_spec: loaded.spec.clone(),
             scenario: loaded.scenario.clone(),
-            program_name: session.registry.program(),
+            program_name: session.registry.launch_command(),
             requested_seeds,
             tally: Arc::new(tally),
             replayed_plans: Vec::new(),
@@ -114,7 +114,7 @@ impl SweepResult {
     pub fn exit_code_ignoring_seeds(&self) -> i32 {
         let aborted = self.abort_exit_code.unwrap_or(exit::OK);
         worst_exit_code([
-            self.tally.aggregate_exit_code(&self.scenario),
+            self.tally.exit_code_ignoring_seeds(&self.scenario),
             self.exit_code_of_plans_and_gaps(),
             aborted,
         ])

@@ -2,7 +2,7 @@
 //! text, so without this, rewording a check would make users' stored failures count as new.
 
 /// Returns the text that earlier versions printed for this violation of `check`.
-pub(super) fn previous_release_text(check: &str, text: &str) -> String {
+pub(super) fn legacy_violation_text(check: &str, text: &str) -> String {
     let rules = REWORDED_VIOLATIONS.iter().filter(|(name, ..)| name.is_empty() || *name == check);
     rules.fold(text.to_string(), |text, (_, current, former)| {
         replace_template(&text, current, former).unwrap_or(text)
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn every_template_maps_back_to_its_former_kind() {
         for (check, current, former) in REWORDED_VIOLATIONS {
-            let text = previous_release_text(check, &current.replace("{}", "7"));
+            let text = legacy_violation_text(check, &current.replace("{}", "7"));
             assert_eq!(
                 violation_signature(&text),
                 violation_signature(&former.replace("{}", "7")),
@@ -183,7 +183,7 @@ mod tests {
         let text =
             "t/0: the records of client 2 contain a duplicate: record 5 is at offsets 8 and 9";
         let former = "t/0: what client 2 sent is there twice: record 5 at 8 and at 9";
-        assert_eq!(previous_release_text("idempotent_once", text), former);
-        assert_eq!(previous_release_text("another_check", text), text);
+        assert_eq!(legacy_violation_text("idempotent_once", text), former);
+        assert_eq!(legacy_violation_text("another_check", text), text);
     }
 }

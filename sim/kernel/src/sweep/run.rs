@@ -67,7 +67,7 @@ impl<'a> Sweep<'a> {
     /// [`SweepResult::exit_code`].
     pub fn run(&self) -> Result<SweepResult, Error> {
         let open = self.open()?;
-        let handle = open.handle();
+        let handle = open.shared_handle();
         open.run(&|| false, |_| {})?;
         Ok(handle.finish(None))
     }
@@ -138,9 +138,9 @@ impl<'a> Sweep<'a> {
         };
         let recorded_origin =
             config.seed_list.as_ref().and_then(|list| list.origin_for_scenario(&scenario.name));
-        let stored_seeds = stored_lines.keys().copied().collect();
+        let seeds_with_results = stored_lines.keys().copied().collect();
         let state = SweepState::new(result, recorded_origin, results_file, stored_lines);
-        Ok(OpenSweep { sweep: self, stored_seeds, state: Arc::new(Mutex::new(state)) })
+        Ok(OpenSweep { sweep: self, seeds_with_results, state: Arc::new(Mutex::new(state)) })
     }
 
     pub(super) fn loaded_spec(&self) -> &LoadedSpec {
@@ -194,7 +194,7 @@ impl<'a> Sweep<'a> {
             self.seeds.first_at_or_after(seed + 1)
         });
         let Some(first) = all.find(|seed| !lines.contains_key(seed)) else { return Ok(()) };
-        let program = self.session.registry.program();
+        let program = self.session.registry.launch_command();
         let name_or_path = shell_quote(&self.loaded_spec.spec.scenario);
         let dir_text = dir.display().to_string();
         let [from, merged, rest] =
@@ -219,19 +219,19 @@ impl<'a> Sweep<'a> {
 pub struct OpenSweep<'a> {
     sweep: &'a Sweep<'a>,
     /// The seeds that already had results when the directory was opened.
-    stored_seeds: BTreeSet<u64>,
+    seeds_with_results: BTreeSet<u64>,
     state: Arc<Mutex<SweepState>>,
 }
 
 impl OpenSweep<'_> {
     /// The number of seeds that remain to be run.
     pub fn pending_seed_count(&self) -> u64 {
-        self.sweep.seeds.count() - self.stored_seeds.len() as u64
+        self.sweep.seeds.count() - self.seeds_with_results.len() as u64
     }
 
     /// Returns a handle for collecting the result after [`OpenSweep::run`], or for ending the sweep
     /// from another thread.
-    pub fn handle(&self) -> SweepHandle {
+    pub fn shared_handle(&self) -> SweepHandle {
         SweepHandle(self.state.clone())
     }
 
@@ -248,9 +248,9 @@ impl OpenSweep<'_> {
         let Sweep { session, config, loaded_spec, seeds } = self.sweep;
         lock_ignoring_poison(&self.state).set_observer(Box::new(observer));
         let budget = Duration::from_secs(loaded_spec.scenario.ci.seconds);
-        let deadline = config.time_limited.then(|| Instant::now() + budget);
+        let deadline = config.apply_ci_time_limit.then(|| Instant::now() + budget);
         let runner =
-            SeedRunner::new(session, loaded_spec, seeds.clone(), self.stored_seeds, deadline);
+            SeedRunner::new(session, loaded_spec, seeds.clone(), self.seeds_with_results, deadline);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         runner.run(&config.workers, &stop_workers, &mut |result| {

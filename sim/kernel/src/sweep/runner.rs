@@ -13,7 +13,7 @@ use host::unit::Size;
 use seed::outcome::Verdict;
 
 use super::rerun;
-use super::schedule::{SEEDS_PER_WORKER, ScheduledRun, SeedSchedule};
+use super::schedule::{ScheduledRun, SeedSchedule, WORKER_LIFETIME_SEEDS};
 use super::spec::LoadedSpec;
 use super::worker::{self, SeedRequest};
 use crate::error::Error;
@@ -240,7 +240,7 @@ fn request_for_task(task: &SeedTask) -> SeedRequest {
 impl TaskSource for SeedRunner<'_> {
     type Task = SeedTask;
     type Result = SeedResult;
-    const SEEDS_PER_WORKER_MAX: u32 = SEEDS_PER_WORKER;
+    const SEEDS_PER_WORKER_MAX: u32 = WORKER_LIFETIME_SEEDS;
 
     fn next(&self, worker: &mut Option<WorkerProcess>) -> Option<SeedTask> {
         let number = worker.as_ref().map(|w| w.id);

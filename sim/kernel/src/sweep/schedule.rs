@@ -13,7 +13,7 @@ use crate::seeds::SeedSet;
 
 /// The number of seeds that a worker runs before it is replaced. It is also the number of seeds
 /// started between the two runs of a seed, if that many remain.
-pub const SEEDS_PER_WORKER: u32 = 50;
+pub const WORKER_LIFETIME_SEEDS: u32 = 50;
 
 /// A seed that is waiting for its second run.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,7 +40,7 @@ pub enum ScheduledRun<R> {
 /// The remaining work of a sweep. `R` is the result of a run.
 pub struct SeedSchedule<R> {
     seeds: SeedSet,
-    stored_seeds: BTreeSet<u64>,
+    seeds_with_results: BTreeSet<u64>,
     next_seed: Option<u64>,
     first_runs_started: u64,
     pending_reruns: VecDeque<PendingRerun<R>>,
@@ -52,7 +52,7 @@ impl<R> SeedSchedule<R> {
         let next_seed = Some(seeds.range.start);
         SeedSchedule {
             seeds,
-            stored_seeds: done,
+            seeds_with_results: done,
             next_seed,
             first_runs_started: 0,
             pending_reruns: VecDeque::new(),
@@ -85,7 +85,7 @@ impl<R> SeedSchedule<R> {
 
     /// Schedules a second run of `seed`, whose first run was done by `first_worker`.
     pub fn schedule_rerun(&mut self, seed: u64, first_result: R, first_worker: u64) {
-        let due_after_starts = self.first_runs_started + u64::from(SEEDS_PER_WORKER);
+        let due_after_starts = self.first_runs_started + u64::from(WORKER_LIFETIME_SEEDS);
         self.pending_reruns.push_back(PendingRerun {
             seed,
             first_result,
@@ -98,7 +98,7 @@ impl<R> SeedSchedule<R> {
         loop {
             let seed = self.seeds.first_at_or_after(self.next_seed?)?;
             self.next_seed = Some(seed);
-            if !self.stored_seeds.remove(&seed) {
+            if !self.seeds_with_results.remove(&seed) {
                 return Some(seed);
             }
             self.next_seed = seed.checked_add(1);
@@ -117,7 +117,7 @@ mod tests {
         let mut schedule = SeedSchedule::new((0..1_000).into(), BTreeSet::new());
         assert_eq!(schedule.next_task(Some(1), false), Some(ScheduledRun::First(0)));
         schedule.schedule_rerun(0, 0, 1);
-        for seed in 1..=u64::from(SEEDS_PER_WORKER) {
+        for seed in 1..=u64::from(WORKER_LIFETIME_SEEDS) {
             assert_eq!(schedule.next_task(Some(1), false), Some(ScheduledRun::First(seed)));
         }
         // The second run is now due, but not for the worker that did the first.

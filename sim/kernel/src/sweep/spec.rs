@@ -30,7 +30,7 @@ pub struct RunSpec {
     /// A `sometimes` check and a number of branches. A seed that reaches the check is run that many
     /// more times, with different randomness from that point on. The first branch that fails
     /// determines the seed's verdict.
-    pub branch_at: Option<(String, u64)>,
+    pub branch_at_check: Option<(String, u64)>,
     /// Whether to count the states in which faults hit nodes.
     pub track_coverage: bool,
 }
@@ -44,7 +44,7 @@ impl RunSpec {
     /// Encodes everything except the scenario as arguments of `sweep`.
     pub(crate) fn to_arguments(&self) -> Vec<String> {
         let mut arguments = self.changes.to_arguments();
-        if let Some((check, branches)) = &self.branch_at {
+        if let Some((check, branches)) = &self.branch_at_check {
             arguments.extend(
                 ["--branch-at", check, "--branches", &branches.to_string()].map(str::to_string),
             );
@@ -68,14 +68,14 @@ impl RunSpec {
             match flag.as_str() {
                 "--set" => changes.settings.push(split_setting(&value()?)?),
                 "--plan" => changes.plan_path = Some(value()?.into()),
-                "--faults-only" => changes.plan_faults_only = true,
+                "--faults-only" => changes.ignore_plan_settings = true,
                 "--plant" => changes.injected_bugs.push(value()?),
                 "--mute" => changes.muted_checks.push(value()?),
                 // The first release stored `--weave`.
                 "--interleaving" | "--weave" => changes.interleaving = value()?.parse().ok()?,
                 "--branch" => changes.branch = Some(Branch::parse(&value()?).ok()?),
-                "--branch-at" => spec.branch_at = Some((value()?, 0)),
-                "--branches" => spec.branch_at.as_mut()?.1 = value()?.parse().ok()?,
+                "--branch-at" => spec.branch_at_check = Some((value()?, 0)),
+                "--branches" => spec.branch_at_check.as_mut()?.1 = value()?.parse().ok()?,
                 "--coverage" => spec.track_coverage = true,
                 _ => return None,
             }
@@ -97,7 +97,7 @@ impl LoadedSpec {
         // Coverage is computed from the lines of a short trace.
         let trace = if spec.track_coverage { Trace::Short } else { Trace::Off };
         let options = session.run_options(&scenario, Some(0), &spec.changes, trace)?;
-        if let Some((check, _)) = &spec.branch_at {
+        if let Some((check, _)) = &spec.branch_at_check {
             let is_sometimes = |word: &str| {
                 session
                     .registry
@@ -112,7 +112,7 @@ impl LoadedSpec {
                 &format!("{} has no `sometimes` check", scenario.name),
             )?;
         }
-        let options = Options { explore: spec.branch_at.clone(), ..options };
+        let options = Options { explore: spec.branch_at_check.clone(), ..options };
         Ok(LoadedSpec { spec, scenario, options })
     }
 
@@ -141,7 +141,7 @@ impl LoadedSpec {
         if self.spec.track_coverage {
             result.coverage = Some(coverage::state_fault_pairs(&run.outcome).into_keys().collect());
         }
-        if self.spec.branch_at.is_some() {
+        if self.spec.branch_at_check.is_some() {
             record_branch_results(&mut result, &branches);
         }
         result
@@ -205,13 +205,13 @@ mod tests {
             changes: RunOverrides {
                 settings: vec![("heartbeat".into(), "a=b c".into())],
                 plan_path: Some("plan.toml".into()),
-                plan_faults_only: true,
+                ignore_plan_settings: true,
                 injected_bugs: vec!["vote_before_fsync".into(), "--set".into()],
                 muted_checks: vec!["converged".into()],
                 interleaving: 3,
                 branch: Some(Branch::parse("1500ms:2").unwrap()),
             },
-            branch_at: Some(("leader_changed".into(), 4)),
+            branch_at_check: Some(("leader_changed".into(), 4)),
             track_coverage: true,
         };
         assert_eq!(RunSpec::from_arguments("a/b.toml", &spec.to_arguments()), Some(spec));

@@ -41,7 +41,7 @@ pub struct SweepState {
     /// The result so far. Its tally covers the seeds below `next_seed_to_tally`.
     result: SweepResult,
     /// The build and scenario version with which the seeds of a seed list originally failed.
-    recorded_origin: Option<RunOrigin>,
+    seed_list_origin: Option<RunOrigin>,
     results_file: ResultFile,
     /// Finished seeds that are waiting for an earlier seed. They are kept as JSON lines, which take
     /// much less memory than parsed results.
@@ -62,14 +62,14 @@ pub struct SweepState {
 impl SweepState {
     pub fn new(
         result: SweepResult,
-        recorded_origin: Option<RunOrigin>,
+        seed_list_origin: Option<RunOrigin>,
         results_file: ResultFile,
         stored: LinesBySeed,
     ) -> SweepState {
         SweepState {
             next_seed_to_tally: result.requested_seeds.range.start,
             result,
-            recorded_origin,
+            seed_list_origin,
             results_file,
             out_of_order_results: stored,
             finished_count: 0,
@@ -165,7 +165,7 @@ impl SweepState {
         }
         let passed = self.result.tally.passed_count();
         let origins =
-            self.recorded_origin.as_ref().zip(self.result.origin.as_ref()).filter(|_| passed > 0);
+            self.seed_list_origin.as_ref().zip(self.result.origin.as_ref()).filter(|_| passed > 0);
         let not_reproduced_warning = origins.map(|(recorded, here)| {
             recorded.not_reproduced_warning(
                 &format!("the failure of {passed} of the listed seeds"),

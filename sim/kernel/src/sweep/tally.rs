@@ -19,7 +19,7 @@ use seed::scenario::Scenario;
 
 use super::coverage::FaultCoverage;
 use super::kind::{FailureKindKey, violation_signature};
-use super::reworded::previous_release_text;
+use super::reworded::legacy_violation_text;
 use crate::error::worst_exit_code;
 use crate::result::{CheckedItemCount, SeedResult};
 use crate::text::truncate_with_ellipsis;
@@ -40,14 +40,17 @@ const LISTED_SEEDS_MAX: usize = 5;
 #[non_exhaustive]
 pub struct InconclusiveTolerance {
     /// The fraction of seeds that may be `unknown`. The default is 1%.
-    pub unknown_max: Ratio,
+    pub unknown_ratio_max: Ratio,
     /// The fraction of seeds that may be `vacuous`, rounded up to a whole seed. The default is 10%.
-    pub vacuous_max: Ratio,
+    pub vacuous_ratio_max: Ratio,
 }
 
 impl Default for InconclusiveTolerance {
     fn default() -> InconclusiveTolerance {
-        InconclusiveTolerance { unknown_max: Ratio(10_000), vacuous_max: Ratio(100_000) }
+        InconclusiveTolerance {
+            unknown_ratio_max: Ratio(10_000),
+            vacuous_ratio_max: Ratio(100_000),
+        }
     }
 }
 
@@ -71,7 +74,7 @@ pub struct FailedSeed {
 impl FailedSeed {
     /// Returns whether rerunning the seed shows a violation, as opposed to a mistake in the test or
     /// a dead worker.
-    pub fn has_timeline(&self) -> bool {
+    pub fn rerun_shows_violation(&self) -> bool {
         self.reason.is_none() && FailureClass::ALL.iter().any(|class| class.word() == self.class)
     }
 }
@@ -174,7 +177,7 @@ pub struct SweepTally {
     /// The number of seeds that showed the scenario's symptoms.
     pub symptoms_shown_count: u64,
     /// The first few seeds that did not show the scenario's symptoms.
-    pub seeds_without_symptoms: Vec<u64>,
+    pub first_seeds_without_symptoms: Vec<u64>,
     /// The number of seeds that tested nothing.
     pub vacuous_count: u64,
     /// The first few seeds that failed.
@@ -193,10 +196,10 @@ pub struct SweepTally {
     /// The states in which faults hit nodes, if the runs report them.
     pub coverage: FaultCoverage,
     /// The seeds for which a check could not reach a verdict.
-    pub unknown_verdicts: InconclusiveSeeds,
+    pub unknown_seeds: InconclusiveSeeds,
     /// The seeds that were vacuous because too little happened, rather than because of a mistake in
     /// the test.
-    pub low_activity: InconclusiveSeeds,
+    pub low_activity_seeds: InconclusiveSeeds,
     /// The first mistake in the test that a seed found.
     pub first_test_mistake: Option<String>,
     /// The amount of checking done by the passing seeds, as descriptions with their total counts.
@@ -208,7 +211,7 @@ pub struct SweepTally {
     /// The number of seeds whose two runs differed.
     pub flaky_count: u64,
     /// The number of branches that were run, and the number of seeds that were branched.
-    pub branch_and_seed_counts: (u64, u64),
+    pub branches_and_branched_seeds: (u64, u64),
     /// Whether time ran out before all seeds had started.
     pub ran_out_of_time: bool,
     /// How often each `sometimes` check was reached, by name.
@@ -234,15 +237,17 @@ impl SweepTally {
     pub(super) fn add(&mut self, run: &SeedResult) {
         self.seed_count += 1;
         self.symptoms_shown_count += u64::from(run.verdict == Verdict::Shown);
-        if run.verdict != Verdict::Shown && self.seeds_without_symptoms.len() < LISTED_SEEDS_MAX {
-            self.seeds_without_symptoms.push(run.seed);
+        if run.verdict != Verdict::Shown
+            && self.first_seeds_without_symptoms.len() < LISTED_SEEDS_MAX
+        {
+            self.first_seeds_without_symptoms.push(run.seed);
         }
         self.vacuous_count += u64::from(run.verdict == Verdict::Vacuous);
         self.rerun_count += u64::from(run.again.is_some());
         self.flaky_count += u64::from(run.verdict == Verdict::Flaky);
         let branches = run.branches.as_ref().map_or(0, Vec::len) as u64;
-        self.branch_and_seed_counts.0 += branches;
-        self.branch_and_seed_counts.1 += u64::from(branches > 0);
+        self.branches_and_branched_seeds.0 += branches;
+        self.branches_and_branched_seeds.1 += u64::from(branches > 0);
         self.add_verdict(run);
         self.coverage.add(run);
         for idle in run.details.iter().flat_map(|details| &details.idle) {
@@ -277,9 +282,9 @@ impl SweepTally {
         let mistake = run.test_mistake().filter(|_| code == exit::VACUOUS);
         let is_inconclusive = mistake.is_none() && run.has_run();
         if is_inconclusive && run.verdict == Verdict::Unknown {
-            self.unknown_verdicts.add(run);
+            self.unknown_seeds.add(run);
         } else if is_inconclusive && run.verdict == Verdict::Vacuous {
-            self.low_activity.add(run);
+            self.low_activity_seeds.add(run);
         } else if code != exit::OK && run.verdict != Verdict::NotShown {
             self.failed_count += 1;
             self.first_test_mistake =
@@ -297,7 +302,10 @@ impl SweepTally {
 
     /// The number of seeds that tested something and did not fail.
     pub fn passed_count(&self) -> u64 {
-        self.seed_count - self.failed_count - self.unknown_verdicts.count - self.low_activity.count
+        self.seed_count
+            - self.failed_count
+            - self.unknown_seeds.count
+            - self.low_activity_seeds.count
     }
 
     fn record_failure(&mut self, run: &SeedResult, failed_seed: FailedSeed, code: i32) {
@@ -314,7 +322,7 @@ impl SweepTally {
             place: violation_signature(&reason),
         };
         let former = FailureKindKey {
-            place: violation_signature(&previous_release_text(&kind.check, &reason)),
+            place: violation_signature(&legacy_violation_text(&kind.check, &reason)),
             ..kind.clone()
         };
         if self.known_failure_kinds.contains(&former) {
@@ -349,13 +357,13 @@ impl SweepTally {
 
     /// Returns whether enough seeds showed the scenario's symptoms, or `None` if it has no
     /// `[shows]`.
-    pub fn symptoms_shown(&self, scenario: &Scenario) -> Option<bool> {
+    pub fn enough_symptoms_shown(&self, scenario: &Scenario) -> Option<bool> {
         let shows = scenario.shows.as_ref()?;
         let shown = u128::from(self.symptoms_shown_count);
         let required_ppm = u128::from(shows.share.0);
         Some(
             shown * 1_000_000
-                >= required_ppm * u128::from(self.seed_count - self.low_activity.count),
+                >= required_ppm * u128::from(self.seed_count - self.low_activity_seeds.count),
         )
     }
 
@@ -389,11 +397,11 @@ impl SweepTally {
 
     /// The sweep's exit code.
     pub fn exit_code(&self, scenario: &Scenario) -> i32 {
-        worst_exit_code(self.failure_exit_codes().chain([self.aggregate_exit_code(scenario)]))
+        worst_exit_code(self.failure_exit_codes().chain([self.exit_code_ignoring_seeds(scenario)]))
     }
 
     /// The exit code that the sweep would have if no seed had failed.
-    pub fn aggregate_exit_code(&self, scenario: &Scenario) -> i32 {
+    pub fn exit_code_ignoring_seeds(&self, scenario: &Scenario) -> i32 {
         let mut codes = Vec::new();
         codes.extend((self.too_many_unknown() || self.too_many_vacuous()).then_some(exit::VACUOUS));
         // A mistake in the test fails the sweep even with `--new-only`.
@@ -403,7 +411,7 @@ impl SweepTally {
         }
         if self.seed_count == 0 {
             codes.extend((!self.ran_out_of_time).then_some(exit::VACUOUS));
-        } else if self.symptoms_shown(scenario) == Some(false)
+        } else if self.enough_symptoms_shown(scenario) == Some(false)
             || !self.unreached_checks(scenario).is_empty()
             || self.faults_had_no_effect(scenario)
         {
@@ -422,15 +430,15 @@ impl SweepTally {
 
     /// Returns whether the `unknown` seeds exceed the tolerance.
     pub fn too_many_unknown(&self) -> bool {
-        let limit = u128::from(self.tolerance.unknown_max.0);
-        u128::from(self.unknown_verdicts.count) * 1_000_000 > limit * u128::from(self.seed_count)
+        let limit = u128::from(self.tolerance.unknown_ratio_max.0);
+        u128::from(self.unknown_seeds.count) * 1_000_000 > limit * u128::from(self.seed_count)
     }
 
-    /// Returns whether the `low_activity` seeds exceed the tolerance. The limit is rounded up, so
+    /// Returns whether the `low_activity_seeds` seeds exceed the tolerance. The limit is rounded up, so
     /// that one seed does not fail a small sweep, but at least one seed must test something.
     pub fn too_many_vacuous(&self) -> bool {
-        let vacuous = self.low_activity.count;
-        let limit = u128::from(self.tolerance.vacuous_max.0) * u128::from(self.seed_count);
+        let vacuous = self.low_activity_seeds.count;
+        let limit = u128::from(self.tolerance.vacuous_ratio_max.0) * u128::from(self.seed_count);
         u128::from(vacuous) > limit.div_ceil(1_000_000)
             || (vacuous > 0 && self.passed_count() + self.failed_count == 0)
     }

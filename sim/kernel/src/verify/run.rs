@@ -30,7 +30,7 @@ pub struct VerifyResult {
     /// The digest of the first run.
     pub digest: String,
     /// The number of entries in the first run's digest.
-    pub event_count: u64,
+    pub digest_entry_count: u64,
     /// How another run differs from the first; `None` if all are identical.
     pub mismatch: Option<RunMismatch>,
 }
@@ -113,7 +113,7 @@ pub fn verify(
         scenario: first.scenario,
         seed,
         digest: first.digest,
-        event_count: first.events,
+        digest_entry_count: first.events,
         mismatch,
     })
 }

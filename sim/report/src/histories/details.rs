@@ -3,7 +3,7 @@
 //! file is truncated, and its control characters are escaped.
 
 use judge::recorded::{self, Bar, Violation, escape_and_truncate, render_diagram};
-use judge::{Content, History, Judgement, Op, ViolationDetails, explain_violation};
+use judge::{History, HistoryOps, Judgement, Op, ViolationDetails, explain_violation};
 use serde_json::Value;
 
 use crate::table::{render_table, truncate_line};
@@ -24,7 +24,7 @@ pub(super) fn render_judgement(history: &History, judgement: &Judgement) -> Stri
         ColourMode::for_stdout().bold(&escape_and_truncate(&format_id(&history.id), usize::MAX))
     );
     match (&history.content, &judgement.failure) {
-        (Content::Parts(parts), Some(failure)) => {
+        (HistoryOps::Parts(parts), Some(failure)) => {
             let part = &parts[failure.part];
             let ViolationDetails { around, more, possible } = explain_violation(part, failure);
             let failing = &part.ops[failure.op];
@@ -50,7 +50,7 @@ pub(super) fn render_judgement(history: &History, judgement: &Judgement) -> Stri
             if let Some(more) = judgement.anomalies.len().checked_sub(LISTED_ANOMALIES_MAX + 1) {
                 text.push_str(&format!("  and {} more\n", more + 1));
             }
-            if let (Content::Kafka(ops), Some(first)) = (content, judgement.anomalies.first()) {
+            if let (HistoryOps::Kafka(ops), Some(first)) = (content, judgement.anomalies.first()) {
                 text.push_str(&render_bar_diagram(&recorded::anomaly_bars(ops, first)));
             }
         }
@@ -124,7 +124,7 @@ mod tests {
         let history = judge::parse(line).expect("a history");
         let judgement = history.judge(judge::BUDGET);
         (
-            render_json(HistoryCheckEvent::Judged(&history, &judgement)),
+            render_json(HistoryCheckEvent::JsonlVerdict(&history, &judgement)),
             render_judgement(&history, &judgement),
         )
     }

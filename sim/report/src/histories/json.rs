@@ -16,7 +16,7 @@ struct VerdictJson<'a> {
     details: Option<ReportedFieldsJson<'a>>,
 }
 
-/// The fields that only an [`HistoryCheckEvent::Reported`] has.
+/// The fields that only an [`HistoryCheckEvent::RecordedVerdict`] has.
 #[derive(Serialize)]
 struct ReportedFieldsJson<'a> {
     model: &'a str,
@@ -27,7 +27,7 @@ struct ReportedFieldsJson<'a> {
 /// Returns one line of JSON for a verdict, or an empty string for an invalid input line.
 pub fn render_json(event: HistoryCheckEvent<'_>) -> String {
     let line = match event {
-        HistoryCheckEvent::Judged(history, judgement) => VerdictJson {
+        HistoryCheckEvent::JsonlVerdict(history, judgement) => VerdictJson {
             id: &history.id,
             verdict: judgement.verdict.as_str(),
             prefix_events: judgement.prefix_events,
@@ -35,7 +35,7 @@ pub fn render_json(event: HistoryCheckEvent<'_>) -> String {
             anomalies: kafka::names(&judgement.anomalies),
             details: None,
         },
-        HistoryCheckEvent::Reported(id, report) => {
+        HistoryCheckEvent::RecordedVerdict(id, report) => {
             let violation = report.violation.as_ref();
             VerdictJson {
                 id,

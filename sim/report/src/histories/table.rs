@@ -25,8 +25,10 @@ impl HistoryVerdictTable {
     /// Adds a row for a verdict. Invalid input lines are ignored.
     pub fn add(&mut self, event: HistoryCheckEvent<'_>) {
         match event {
-            HistoryCheckEvent::Judged(history, judgement) => self.add_judgement(history, judgement),
-            HistoryCheckEvent::Reported(id, report) => self.add_report(id, report),
+            HistoryCheckEvent::JsonlVerdict(history, judgement) => {
+                self.add_judgement(history, judgement)
+            }
+            HistoryCheckEvent::RecordedVerdict(id, report) => self.add_report(id, report),
             HistoryCheckEvent::BadLine(_) => {}
         }
     }

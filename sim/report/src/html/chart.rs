@@ -53,11 +53,11 @@ impl SvgScale {
 }
 
 fn svg_path(class: &str, path_data: String) -> Html {
-    Html::with_attributes("path", &[("class", &class), ("d", &path_data)], [])
+    Html::element_with_attributes("path", &[("class", &class), ("d", &path_data)], [])
 }
 
 fn svg_label((x, y): (f64, f64), anchor: &str, content: &str) -> Html {
-    Html::with_attributes(
+    Html::element_with_attributes(
         "text",
         &[("x", &x), ("y", &y), ("text-anchor", &anchor)],
         [escaped_text(content)],
@@ -92,7 +92,7 @@ pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
         "{} against {}; use the arrow keys to select a cell",
         plane.axis_labels[1], plane.axis_labels[0]
     );
-    let picture = Html::with_attributes(
+    let picture = Html::element_with_attributes(
         "svg",
         &[
             ("viewBox", &VIEW_BOX),
@@ -110,7 +110,7 @@ pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
         "key",
         used_marks.map(|(_, class, meaning)| Html::element("span", class, [escaped_text(meaning)])),
     );
-    let caption = Html::with_attributes("figcaption", &[("aria-live", &"polite")], []);
+    let caption = Html::element_with_attributes("figcaption", &[("aria-live", &"polite")], []);
     Html::element("figure", "plane", [picture, legend, caption])
 }
 
@@ -138,9 +138,13 @@ fn render_plot_point(
     let inside = [
         Html::element("title", "", [escaped_text(&tooltip)]),
         svg_path("interval", format!("M{left} {at_y}H{right}M{at_x} {low}V{high}")),
-        Html::with_attributes("circle", &[("cx", &at_x), ("cy", &at_y), ("r", &radius)], []),
+        Html::element_with_attributes(
+            "circle",
+            &[("cx", &at_x), ("cy", &at_y), ("r", &radius)],
+            [],
+        ),
     ];
-    Html::with_attributes("g", &[("class", &format!("spot {kind} {hollow}"))], inside)
+    Html::element_with_attributes("g", &[("class", &format!("spot {kind} {hollow}"))], inside)
 }
 
 /// Renders a heat map as tables, one per panel, side by side.
@@ -157,7 +161,7 @@ pub fn render_heat_map(heat: &HeatMap) -> Html {
 
 fn render_heat_panel(heat: &HeatMap, panel: &HeatMapPanel) -> Html {
     let name = |scope: &str, name: &str| {
-        Html::with_attributes("th", &[("scope", &scope)], [escaped_text(name)])
+        Html::element_with_attributes("th", &[("scope", &scope)], [escaped_text(name)])
     };
     let empty = Html::element("td", "", []);
     let mut grid = vec![vec![empty.clone(); panel.column_labels.len()]; panel.row_labels.len()];
@@ -188,5 +192,5 @@ fn render_heat_tile(heat: &HeatMap, tile: &HeatMapTile) -> Html {
         Html::element("b", "", [escaped_text(&tile.value_label)]),
         Html::element("small", "", [escaped_text(&tile.note)]),
     ];
-    Html::with_attributes("td", &[("class", &class), ("style", &style)], inside)
+    Html::element_with_attributes("td", &[("class", &class), ("style", &style)], inside)
 }

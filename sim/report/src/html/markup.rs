@@ -21,7 +21,7 @@ impl Html {
     }
 
     /// Creates an element with attributes and children.
-    pub fn with_attributes(
+    pub fn element_with_attributes(
         tag: &'static str,
         attributes: &[(&'static str, &dyn std::fmt::Display)],
         children: impl IntoIterator<Item = Html>,
@@ -35,7 +35,7 @@ impl Html {
     }
 
     /// Creates an empty `div` for a script to fill.
-    pub fn placeholder(id: &'static str) -> Html {
+    pub fn empty_div(id: &'static str) -> Html {
         Html(format!("<div id=\"{id}\"></div>"))
     }
 }

@@ -7,7 +7,7 @@ use kernel::outcome::Verdict;
 use kernel::run::format_metric;
 use serde::Serialize;
 
-use crate::glossary::{checked_heading, checked_headings};
+use crate::glossary::{glossary_heading, glossary_headings};
 use crate::html::{
     Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
     sortable_table,
@@ -24,7 +24,7 @@ const HTML_BYTES_MAX: usize = 1_990_000;
 /// ones are kept.
 const DRAWN_FAULTS_MAX: usize = 400;
 /// The maximum length of one message, in characters.
-const MESSAGE_CHARS_MAX: usize = 1_000;
+const SENTENCE_CHARS_MAX: usize = 1_000;
 /// The maximum length of the embedded terminal output, in characters.
 const OUTPUT_CHARS_MAX: usize = 20_000;
 
@@ -32,10 +32,10 @@ const OUTPUT_CHARS_MAX: usize = 20_000;
 pub fn render_html_report(page: &RunReport<'_>, mut recording: RunRecording) -> String {
     let terminal_output = preformatted(&truncate_with_ellipsis(&page.render(), OUTPUT_CHARS_MAX));
     let sheet = page_with_header(page)
-        .with_section("", Html::placeholder("picture"))
-        .with_section(const { checked_heading("rerun") }, render_rerun_commands(page))
-        .with_section(const { checked_heading("metrics") }, render_metrics_table(page))
-        .with_section(const { checked_heading("terminal output") }, terminal_output)
+        .with_section("", Html::empty_div("picture"))
+        .with_section(const { glossary_heading("rerun") }, render_rerun_commands(page))
+        .with_section(const { glossary_heading("metrics") }, render_metrics_table(page))
+        .with_section(const { glossary_heading("terminal output") }, terminal_output)
         .with_json_data("run", &build_diagram_data(page))
         .with_style(include_str!("html/run.css"))
         .with_script(include_str!("html/run_model.js"))
@@ -56,7 +56,7 @@ fn page_with_header(page: &RunReport<'_>) -> HtmlPage {
     };
     let class = o.class.map(|class| format!("  {}", class.word())).unwrap_or_default();
     let sentence =
-        |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
+        |message: &str| escaped_text(&truncate_with_ellipsis(message, SENTENCE_CHARS_MAX));
     let changes = Html::element("code", "", [sentence(&page.override_args)]);
     let explanation = match page.deciding_violation() {
         Some(v) => Html::from_iter([
@@ -73,7 +73,7 @@ fn page_with_header(page: &RunReport<'_>) -> HtmlPage {
 
 fn render_rerun_commands(page: &RunReport<'_>) -> Html {
     let o = page.outcome;
-    let program = page.registry.program();
+    let program = page.registry.launch_command();
     let scenario_arg = shell_quote(page.scenario_arg);
     let verbs: &[&str] = if o.class.is_some() { &["run", "shrink", "cause"] } else { &["run"] };
     let command_for = |verb| {
@@ -87,7 +87,7 @@ fn render_rerun_commands(page: &RunReport<'_>) -> Html {
 
 /// Renders the metrics that the scenario lists, beside those of its fix.
 fn render_metrics_table(page: &RunReport<'_>) -> Html {
-    let mut columns = const { checked_headings(["metrics", "this run"]) }.to_vec();
+    let mut columns = const { glossary_headings(["metrics", "this run"]) }.to_vec();
     columns.extend(page.fix_outcome.map(|cure| cure.scenario.as_str()));
     let row = |name: &str| {
         let values = [page.outcome].into_iter().chain(page.fix_outcome).map(|o| o.measure(name));
@@ -175,7 +175,7 @@ fn build_diagram_data<'a>(page: &RunReport<'a>) -> DiagramData<'a> {
             word: &v.check,
             hosts: &v.hosts,
             claim: check.map(|c| c.about),
-            about: truncate_with_ellipsis(&v.text, MESSAGE_CHARS_MAX),
+            about: truncate_with_ellipsis(&v.text, SENTENCE_CHARS_MAX),
         }
     });
     DiagramData {

@@ -41,7 +41,7 @@ pub fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
 }
 
 /// Summarises why none of a run's faults had an effect.
-pub fn no_effect_reasons(outcome: &Outcome) -> String {
+pub fn describe_no_effect_reasons(outcome: &Outcome) -> String {
     let mut reasons: Vec<&str> = outcome.idle.iter().map(|idle| idle.text.as_str()).collect();
     reasons.dedup();
     match reasons.as_slice() {

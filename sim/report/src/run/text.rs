@@ -18,7 +18,7 @@ use kernel::registry::Registry;
 use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric};
 use kernel::scenario::{Scenario, Symptom};
 
-use crate::glossary::{checked_heading, checked_headings};
+use crate::glossary::{glossary_heading, glossary_headings};
 use crate::run::idle;
 use crate::run::timeline;
 use crate::table::{render_table, table_row, with_row_notes, wrap_text};
@@ -248,7 +248,7 @@ impl<'a> RunReport<'a> {
         let sentence =
             |s| self.symptom_violation(s).map_or(String::new(), |v| violation_message(v, 6));
         let text = with_row_notes(&render_table(rows, 4, None), seen.iter().map(sentence));
-        (!seen.is_empty()).then(|| format!("  {}\n{text}", const { checked_heading("symptoms") }))
+        (!seen.is_empty()).then(|| format!("  {}\n{text}", const { glossary_heading("symptoms") }))
     }
 
     fn render_fault_plan(&self) -> Option<String> {
@@ -340,7 +340,7 @@ impl<'a> RunReport<'a> {
         let zero = |m: &Measure| m.value == 0 && fix_metric(m.name).is_none_or(|c| c.value == 0);
         let all = self.metric_filter == MetricFilter::All;
         let rest = o.measures.iter().filter(|m| all && !listed.contains(&m.name) && !zero(m));
-        let mut rows = vec![table_row(const { checked_headings(["metrics", "this run"]) })];
+        let mut rows = vec![table_row(const { glossary_headings(["metrics", "this run"]) })];
         if let Some(fix) = self.fix_outcome {
             rows[0].push(fix.scenario.clone());
         }
@@ -353,7 +353,7 @@ impl<'a> RunReport<'a> {
         }
         if let Some(fix) = self.fix_outcome {
             rows.push(table_row([
-                const { checked_heading("verdict") },
+                const { glossary_heading("verdict") },
                 &uncoloured_verdict(self.outcome),
                 &uncoloured_verdict(fix),
             ]));
@@ -385,7 +385,7 @@ impl<'a> RunReport<'a> {
         if o.exit_code() != exit::OK && self.digest_display == DigestDisplay::Shown {
             text.push_str(&format!("  origin     {}\n", RunOrigin::current(self.scenario)));
         }
-        let program = self.registry.program();
+        let program = self.registry.launch_command();
         let scenario_arg = shell_quote(self.scenario_arg);
         let seed = o.seed;
         let change_args = &self.override_args;

@@ -77,7 +77,7 @@ pub fn select_before_violation(
     let others = lines(&|l| l.weight >= EventWeight::Story && !is_culprits(l));
     chosen.extend(last(others, max_lines - chosen.len()));
     chosen.sort_unstable();
-    highlighted_selection(trace, chosen, culprit)
+    highlight_faults_and_anchor(trace, chosen, culprit)
 }
 
 /// Selects and highlights the events of these operations, and adds notable events up to the last of
@@ -115,7 +115,7 @@ pub fn select_around_operations(
     let mut lines: Vec<usize> =
         context.into_iter().rev().take(free_lines).chain(marked.clone()).collect();
     lines.sort_unstable();
-    let mut selection = highlighted_selection(trace, lines, None);
+    let mut selection = highlight_faults_and_anchor(trace, lines, None);
     selection.highlighted.extend(marked);
     selection
 }
@@ -138,7 +138,7 @@ fn select_around_anchor(
     max_lines: usize,
 ) -> TimelineSelection {
     match anchor {
-        Some((anchor, before)) => select_window(trace, anchor, before, max_lines),
+        Some((anchor, before)) => select_notable_window(trace, anchor, before, max_lines),
         None => select_first_occurrences(trace, max_lines),
     }
 }
@@ -155,10 +155,10 @@ fn select_first_occurrences(trace: &[RunTraceLine], max_lines: usize) -> Timelin
     ranked.sort_unstable();
     let mut lines: Vec<usize> = ranked.into_iter().take(max_lines).map(|(_, i)| i).collect();
     lines.sort_unstable();
-    highlighted_selection(trace, lines, None)
+    highlight_faults_and_anchor(trace, lines, None)
 }
 
-fn select_window(
+fn select_notable_window(
     trace: &[RunTraceLine],
     anchor: usize,
     before: usize,
@@ -168,7 +168,7 @@ fn select_window(
     let at = all.partition_point(|i| *i < anchor);
     let from = at.saturating_sub(before * max_lines / TIMELINE_LINES_MAX);
     let to = (from + max_lines).min(all.len());
-    highlighted_selection(trace, all[from..to].to_vec(), Some(anchor))
+    highlight_faults_and_anchor(trace, all[from..to].to_vec(), Some(anchor))
 }
 
 fn trace_before_final_fault(trace: &[RunTraceLine]) -> &[RunTraceLine] {
@@ -190,13 +190,13 @@ fn is_duplicate(a: &RunTraceLine, b: &RunTraceLine) -> bool {
 }
 
 /// Counts the consecutive duplicates of event `at` among the notable events before `next`.
-fn count_repeats(trace: &[RunTraceLine], at: usize, next: Option<usize>) -> usize {
+fn count_duplicates_after(trace: &[RunTraceLine], at: usize, next: Option<usize>) -> usize {
     let rest = &trace[at + 1..next.unwrap_or(trace.len()).max(at + 1)];
     let notable = rest.iter().filter(|l| l.weight >= EventWeight::Story);
     notable.take_while(|l| is_duplicate(&trace[at], l)).count()
 }
 
-fn highlighted_selection(
+fn highlight_faults_and_anchor(
     trace: &[RunTraceLine],
     event_indexes: Vec<usize>,
     anchor: Option<usize>,
@@ -235,7 +235,11 @@ pub fn render_timeline(
     let chosen = selection.event_indexes.iter().enumerate();
     let chosen: Vec<(&RunTraceLine, bool, usize)> = chosen
         .map(|(at, i)| {
-            (&trace[*i], selection.highlighted.contains(i), count_repeats(trace, *i, next(at)))
+            (
+                &trace[*i],
+                selection.highlighted.contains(i),
+                count_duplicates_after(trace, *i, next(at)),
+            )
         })
         .collect();
     let lines = chosen.iter().map(|(line, ..)| *line);
@@ -271,7 +275,7 @@ pub fn render_timeline(
 /// Renders every line of a trace.
 pub fn render_full_trace(trace: &[RunTraceLine], paint: ColourMode) -> String {
     let lines = (0..trace.len()).collect();
-    render_timeline(trace, &highlighted_selection(trace, lines, None), paint).replacen(
+    render_timeline(trace, &highlight_faults_and_anchor(trace, lines, None), paint).replacen(
         "  timeline",
         "  trace   ",
         1,

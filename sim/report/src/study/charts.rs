@@ -17,12 +17,12 @@ pub fn heat_map_file_name(name: &str, column: Option<&str>) -> String {
 
 impl StudyReport<'_> {
     /// Plots the cells by the first two columns that the study minimises.
-    pub(super) fn pareto_plot(&self) -> Option<ScatterPlot> {
+    pub(super) fn build_pareto_plot(&self) -> Option<ScatterPlot> {
         let &[x, y, ..] = &self.study.minimise[..] else { return None };
-        self.plot_columns([x, y])
+        self.build_scatter_plot([x, y])
     }
 
-    pub(super) fn plot_columns(&self, columns: [usize; 2]) -> Option<ScatterPlot> {
+    pub(super) fn build_scatter_plot(&self, columns: [usize; 2]) -> Option<ScatterPlot> {
         let scales = columns.map(|column| self.display_unit(column));
         let spot = |(i, cell): (usize, &StudyCell)| {
             let [x, y] = [0, 1].map(|axis| {

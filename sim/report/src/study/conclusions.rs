@@ -37,7 +37,7 @@ impl<'a> StudyReport<'a> {
 
     /// Returns the command that reruns the first of the `failed` runs.
     pub(super) fn rerun_command(&self, failed: &FailedRunGroup) -> String {
-        let program = self.result.program_name;
+        let program = self.result.cli_name;
         let seed = failed.first_seed;
         let scenario = shell_quote(&self.study.scenario);
         let sets = format_set_options(&self.result.loaded_study.cell_overrides(failed.first_cell));

@@ -35,11 +35,11 @@ struct CellJson<'a> {
     params: SettingsJson<'a>,
     seeds: usize,
     /// A column that no seed measured is absent.
-    measures: BTreeMap<&'a str, SummaryJson>,
+    measures: BTreeMap<&'a str, StatisticsJson>,
 }
 
 #[derive(Serialize)]
-struct SummaryJson {
+struct StatisticsJson {
     mean: f64,
     p10: f64,
     p50: f64,
@@ -85,7 +85,7 @@ impl<'a> StudyReport<'a> {
             params: params.map(|(param, value)| (param.name.as_str(), value.as_str())).collect(),
             seeds: seed_count(cell),
             measures: columns
-                .filter_map(|(c, s)| Some((c.name.as_str(), summary_json(s.as_ref()?))))
+                .filter_map(|(c, s)| Some((c.name.as_str(), statistics_json(s.as_ref()?))))
                 .collect(),
         }
     }
@@ -95,9 +95,9 @@ fn settings_json(pairs: &[(String, String)]) -> SettingsJson<'_> {
     pairs.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
 }
 
-fn summary_json(summary: &SummaryStatistics) -> SummaryJson {
+fn statistics_json(summary: &SummaryStatistics) -> StatisticsJson {
     let SummaryStatistics { mean, p10, p50, p90, p99, p999, max, ci, .. } = *summary;
-    SummaryJson { mean, p10, p50, p90, p99, p999, max, ci }
+    StatisticsJson { mean, p10, p50, p90, p99, p999, max, ci }
 }
 
 fn advice_json(advice: &Advice) -> AdviceJson<'_> {

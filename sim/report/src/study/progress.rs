@@ -25,12 +25,13 @@ pub fn progress_callback(runner: &StudyRunner<'_>) -> impl FnMut(StudyProgress) 
     let mut line = None;
     move |counts| {
         let start = || ProgressGuard {
-            progress: ProgressLine::for_study_runs(&name, counts.total),
+            progress: ProgressLine::for_study_runs(&name, counts.total_count),
             started: Instant::now(),
         };
         let line = line.get_or_insert_with(start);
-        let pace = counts.finished as f64 / seeds / line.started.elapsed().as_secs_f64().max(1e-3);
+        let pace =
+            counts.finished_count as f64 / seeds / line.started.elapsed().as_secs_f64().max(1e-3);
         line.progress.set_label(format!("{name}  {pace:.2} cells/s"));
-        line.progress.tick(counts.finished, counts.ended_early);
+        line.progress.tick(counts.finished_count, counts.ended_early_count);
     }
 }

@@ -193,7 +193,7 @@ mod tests {
             scenario_file,
             seeds_and_options: asked,
             build_origin: None,
-            warning: None,
+            now_passing_warning: None,
             verdict: "FAIL",
             passed_seed_count: 1,
             elapsed_seconds: 0.0,

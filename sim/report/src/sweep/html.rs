@@ -11,7 +11,7 @@ use kernel::sweep::SweepResult;
 
 use super::saved_plans;
 use super::summary::SweepSummary;
-use crate::glossary::{checked_heading, checked_headings};
+use crate::glossary::{glossary_heading, glossary_headings};
 use crate::html::{
     Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
     sortable_table,
@@ -78,7 +78,7 @@ impl SweepHtmlReport {
         let handle = Html::element(
             "summary",
             "",
-            [escaped_text(const { checked_heading("terminal output") })],
+            [escaped_text(const { glossary_heading("terminal output") })],
         );
         content.push(if open {
             terminal_output
@@ -137,7 +137,7 @@ impl SweepHtmlReport {
                 copyable_command(&summary.rerun_command(failed)),
             ]
         };
-        let columns = const { checked_headings(["seed", "failed at", "violation", "rerun"]) };
+        let columns = const { glossary_headings(["seed", "failed at", "violation", "rerun"]) };
         all.push(sortable_table(&columns, examples.iter().map(row)));
         let more = group.seed_count - examples.len() as u64;
         if more > 0 {
@@ -178,9 +178,9 @@ impl SweepHtmlReport {
                     count(p.failed_seed_count),
                 ]
             };
-            let columns = const { checked_headings(["scenario", "verdict", "seeds", "failed"]) };
+            let columns = const { glossary_headings(["scenario", "verdict", "seeds", "failed"]) };
             sheet = sheet.with_section(
-                const { checked_heading("verdict") },
+                const { glossary_heading("verdict") },
                 sortable_table(&columns, self.sections.iter().map(row)),
             );
         }

@@ -93,7 +93,7 @@ struct CoveredPairJson<'a> {
 }
 
 /// The last line of `sweep --format json`.
-pub fn summary_json(result: &SweepResult) -> String {
+pub fn render_summary_json_line(result: &SweepResult) -> String {
     let tally = &*result.tally;
     let sometimes = tally.sometimes_counts.iter().map(|(name, reached)| SometimesCheckJson {
         name,
@@ -116,10 +116,10 @@ pub fn summary_json(result: &SweepResult) -> String {
         failed: tally.failed_count,
         shown: tally.symptoms_shown_count,
         vacuous: tally.vacuous_count,
-        unknown: tally.unknown_verdicts.count,
+        unknown: tally.unknown_seeds.count,
         flaky: tally.flaky_count,
         again: tally.rerun_count,
-        branches: tally.branch_and_seed_counts.0,
+        branches: tally.branches_and_branched_seeds.0,
         checked: &tally.checked_totals,
         kinds: failure_kinds_json(tally),
         sometimes: sometimes.collect(),

@@ -63,7 +63,7 @@ pub fn render_junit(suites: &[SweepSuite]) -> String {
         ));
         text.extend(suite.build_origin.iter().map(render_origin_properties));
         text.extend(suite.failure_groups.iter().map(finding));
-        let warning = suite.warning.as_deref().map_or(String::new(), |warning| {
+        let warning = suite.now_passing_warning.as_deref().map_or(String::new(), |warning| {
             format!("<system-err>{}</system-err>", escape_xml(warning))
         });
         text.push_str(&case(

@@ -38,7 +38,8 @@ pub fn render_markdown(suite: &SweepSuite) -> String {
             host::human::format_count(suite.failure_groups.len() - FAILURE_KINDS_MAX, "more kinds");
         text.push_str(&format!("- and {more} of failure\n"));
     }
-    let notes = suite.sweep_failure.iter().chain(&suite.warning).flat_map(|why| why.lines());
+    let notes =
+        suite.sweep_failure.iter().chain(&suite.now_passing_warning).flat_map(|why| why.lines());
     text.extend(notes.map(|line| format!("- {}\n", format_code_span(line.trim()))));
     if text.ends_with("\n\n") { text } else { text + "\n" }
 }

@@ -11,7 +11,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
     let line = |r: &PlanReplayReport| {
         let word = r.status.word().replace('_', " ");
         let word = match (r.code, r.status) {
-            (exit::OK, PlanReplayStatus::Missed | PlanReplayStatus::Unreadable) => {
+            (exit::OK, PlanReplayStatus::BugNotTriggered | PlanReplayStatus::Unreadable) => {
                 paint.warn(&word)
             }
             (exit::OK, _) => paint.good(&word),
@@ -23,7 +23,8 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
             (true, _) => String::new(),
             (_, true) => "updated".to_string(),
             _ => {
-                let changed: Vec<&str> = r.stale.iter().map(|key| describe_input(key)).collect();
+                let changed: Vec<&str> =
+                    r.stale.iter().map(|key| describe_envelope_key(key)).collect();
                 format!("changed since it was saved: {}", changed.join(", "))
             }
         };
@@ -36,7 +37,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
         r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")))
     };
     let mut why: String = replayed.iter().filter_map(why).collect();
-    if replayed.iter().any(|r| r.status == PlanReplayStatus::Missed) {
+    if replayed.iter().any(|r| r.status == PlanReplayStatus::BugNotTriggered) {
         let means = "its faults no longer trigger the injected bug; run `shrink` on a seed again";
         why.push_str(&format!("    missed: {means}\n"));
     }
@@ -50,7 +51,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
 }
 
 /// Returns what a key of a plan's envelope stands for.
-fn describe_input(key: &str) -> &str {
+fn describe_envelope_key(key: &str) -> &str {
     match key {
         "tool" => "Wavetank's version",
         "nodes" => "the code under test",

@@ -40,7 +40,7 @@ pub struct SweepSuite {
     /// The build that ran the seeds.
     pub build_origin: Option<RunOrigin>,
     /// A warning that seeds which were recorded as failing have now passed.
-    pub warning: Option<String>,
+    pub now_passing_warning: Option<String>,
     pub verdict: &'static str,
     pub passed_seed_count: u64,
     pub elapsed_seconds: f64,
@@ -100,7 +100,7 @@ impl SweepSuite {
                 result.run_spec.changes.to_shell_arguments()
             ),
             build_origin: result.origin.clone(),
-            warning: result.not_reproduced_warning.clone(),
+            now_passing_warning: result.not_reproduced_warning.clone(),
             verdict: summary.verdict_label().1,
             passed_seed_count: tally.passed_count(),
             elapsed_seconds: result.elapsed.as_secs_f64(),

@@ -13,7 +13,7 @@ use kernel::sweep::tally::{
 use kernel::sweep::{MergeGap, SweepResult};
 
 use super::{coverage, saved_plans};
-use crate::glossary::{checked_heading, checked_headings};
+use crate::glossary::{glossary_heading, glossary_headings};
 use crate::html::VerdictSeverity;
 use crate::run::idle::format_reasons;
 use crate::run::text::{format_labelled, listed_metrics};
@@ -65,7 +65,7 @@ impl SweepSummary<'_> {
         match self.exit_code() {
             exit::OK if self.scenario.shows.is_some() => (VerdictSeverity::Good, "SHOWN"),
             exit::OK => (VerdictSeverity::Good, "PASS"),
-            exit::NOT_SHOWN if self.tally.symptoms_shown(&self.scenario) == Some(false) => {
+            exit::NOT_SHOWN if self.tally.enough_symptoms_shown(&self.scenario) == Some(false) => {
                 (VerdictSeverity::Bad, "NOT SHOWN")
             }
             exit::LIMIT if self.tally.too_few_seeds(&self.scenario) => {
@@ -108,7 +108,7 @@ impl SweepSummary<'_> {
     }
 
     /// A line for each gap in merged results.
-    pub fn merge_gap_notes(&self) -> impl Iterator<Item = String> {
+    pub fn describe_merge_gaps(&self) -> impl Iterator<Item = String> {
         self.0.merge_gaps.iter().map(|gap| match gap {
             MergeGap::MissingSeeds { count, first_seeds } => {
                 let named: Vec<String> = first_seeds.iter().map(u64::to_string).collect();
@@ -141,7 +141,7 @@ impl SweepSummary<'_> {
     /// Renders the part of the summary that does not depend on wall-clock time: everything except
     /// the header, the saved plans and the footer.
     pub fn render_body(&self, paint: ColourMode) -> String {
-        let notes: String = self.merge_gap_notes().map(|note| format!("  {note}\n")).collect();
+        let notes: String = self.describe_merge_gaps().map(|note| format!("  {note}\n")).collect();
         let failures = self.render_failed_seeds(paint);
         let sometimes = self.render_sometimes_checks(paint);
         if self.tally.first_test_mistake.is_some()
@@ -166,7 +166,7 @@ impl SweepSummary<'_> {
 
     /// Lists the reasons, other than failed seeds, why the sweep may fail, one per line.
     pub fn render_sweep_failures(&self, paint: ColourMode) -> String {
-        let notes = self.merge_gap_notes().map(|note| format!("  {note}\n"));
+        let notes = self.describe_merge_gaps().map(|note| format!("  {note}\n"));
         let unreached = self.tally.unreached_checks(&self.scenario);
         let unreached = unreached.iter().map(|name| format!("  {name} was never reached\n"));
         let harmless = self
@@ -232,7 +232,7 @@ impl SweepSummary<'_> {
             ));
         }
         for FailuresOfKind { seeds, first_example, .. } in self.tally.failures_by_kind.values() {
-            if first_example.failed_seed.has_timeline() {
+            if first_example.failed_seed.rerun_shows_violation() {
                 let label = format!(
                     "{}, first is seed {}",
                     format_count(seeds.len() as u64, "seeds"),
@@ -265,7 +265,7 @@ impl SweepSummary<'_> {
             table_row([name, &count])
         };
         let rows: Vec<Vec<String>> = self.tally.sometimes_counts.iter().map(to_row).collect();
-        render_table_section(const { checked_heading("sometimes") }, None, rows)
+        render_table_section(const { glossary_heading("sometimes") }, None, rows)
     }
 
     fn render_fault_counts(&self, paint: ColourMode) -> String {
@@ -301,8 +301,8 @@ impl SweepSummary<'_> {
             false => String::new(),
         };
         render_table_section(
-            const { checked_heading("faults") },
-            Some(table_row(const { checked_headings(["", "planned", "fired", "effects"]) })),
+            const { glossary_heading("faults") },
+            Some(table_row(const { glossary_headings(["", "planned", "fired", "effects"]) })),
             rows,
         ) + &idle
             + &harmless
@@ -320,8 +320,8 @@ impl SweepSummary<'_> {
         let rows: Vec<Vec<String>> =
             listed_metrics(&self.scenario).into_iter().filter_map(to_row).collect();
         render_table_section(
-            const { checked_heading("metrics") },
-            Some(table_row(const { checked_headings(["", "p50", "max", "nonzero seeds"]) })),
+            const { glossary_heading("metrics") },
+            Some(table_row(const { glossary_headings(["", "p50", "max", "nonzero seeds"]) })),
             rows,
         )
     }
@@ -354,15 +354,15 @@ impl SweepSummary<'_> {
                 self.render_symptomless_seeds()
             ));
         }
-        if t.branch_and_seed_counts.0 > 0 {
-            let all = format_count(t.branch_and_seed_counts.0, "branches");
-            let seeds = format_count(t.branch_and_seed_counts.1, "seeds");
+        if t.branches_and_branched_seeds.0 > 0 {
+            let all = format_count(t.branches_and_branched_seeds.0, "branches");
+            let seeds = format_count(t.branches_and_branched_seeds.1, "seeds");
             text.push_str(&format!(
                 "  {all} from {seeds}; the counts of faults and `sometimes` include branches\n"
             ));
         }
         text.push_str(&self.render_inconclusive_seeds(paint));
-        text.push_str(&self.render_passed_counts());
+        text.push_str(&self.render_pass_summary());
         let failed = format_thousands(t.failed_count);
         let seeds = format_thousands(t.seed_count);
         match t.failure_rate_bound() {
@@ -404,15 +404,15 @@ impl SweepSummary<'_> {
         };
         describe(
             Verdict::Unknown,
-            &t.unknown_verdicts,
-            t.tolerance.unknown_max,
+            &t.unknown_seeds,
+            t.tolerance.unknown_ratio_max,
             t.too_many_unknown(),
         ) + &describe(
             Verdict::Vacuous,
-            &t.low_activity,
-            t.tolerance.vacuous_max,
+            &t.low_activity_seeds,
+            t.tolerance.vacuous_ratio_max,
             t.too_many_vacuous(),
-        ) + if t.low_activity.count > 0 && t.passed_count() + t.failed_count == 0 {
+        ) + if t.low_activity_seeds.count > 0 && t.passed_count() + t.failed_count == 0 {
             "  no seed tested anything\n"
         } else {
             ""
@@ -420,7 +420,7 @@ impl SweepSummary<'_> {
     }
 
     /// Renders how many seeds passed, and how much they checked.
-    fn render_passed_counts(&self) -> String {
+    fn render_pass_summary(&self) -> String {
         let t = &self.tally;
         if t.passed_count() == 0 {
             return String::new();
@@ -442,7 +442,7 @@ impl SweepSummary<'_> {
     /// Lists the first seeds that did not show the scenario's symptoms.
     fn render_symptomless_seeds(&self) -> String {
         let seeds: Vec<String> =
-            self.tally.seeds_without_symptoms.iter().map(u64::to_string).collect();
+            self.tally.first_seeds_without_symptoms.iter().map(u64::to_string).collect();
         let more = (self.tally.seed_count - self.tally.symptoms_shown_count) as usize - seeds.len();
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
         match seeds.is_empty() {

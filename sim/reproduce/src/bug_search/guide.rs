@@ -15,7 +15,7 @@ use kernel::sweep::coverage::StateFaultPair;
 pub(super) struct CoverageGuide {
     covered_pairs: BTreeSet<StateFaultPair>,
     /// The seed to branch from next, and the branch.
-    pub next_branch: Option<(u64, Branch)>,
+    pub pending_seed_and_branch: Option<(u64, Branch)>,
 }
 
 impl CoverageGuide {
@@ -25,7 +25,8 @@ impl CoverageGuide {
         let new = pairs
             .into_iter()
             .filter_map(|(pair, at)| self.covered_pairs.insert(pair).then_some(at));
-        self.next_branch = seed.zip(new.max().map(|at| Branch { at: at + 1, number: 1 }));
+        self.pending_seed_and_branch =
+            seed.zip(new.max().map(|at| Branch { at: at + 1, number: 1 }));
     }
 }
 
@@ -40,10 +41,10 @@ mod tests {
         };
         let mut guide = CoverageGuide::default();
         guide.record_coverage(None, pairs(&[("leader", 5)]));
-        assert_eq!(guide.next_branch, None);
+        assert_eq!(guide.pending_seed_and_branch, None);
         guide.record_coverage(Some(7), pairs(&[("down", 3), ("follower", 8), ("leader", 9)]));
-        assert_eq!(guide.next_branch, Some((7, Branch { at: 9, number: 1 })));
+        assert_eq!(guide.pending_seed_and_branch, Some((7, Branch { at: 9, number: 1 })));
         guide.record_coverage(Some(8), pairs(&[("down", 3)]));
-        assert_eq!(guide.next_branch, None);
+        assert_eq!(guide.pending_seed_and_branch, None);
     }
 }

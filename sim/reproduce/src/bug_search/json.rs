@@ -8,7 +8,7 @@ use super::result::{BugCatchStats, BugSearchResult};
 use super::target::SkippedBugs;
 
 #[derive(Serialize)]
-struct SearchJson<'a> {
+struct BugSearchJson<'a> {
     plants: Vec<BugJson<'a>>,
     left_out: &'a [SkippedBugs],
     ranges: u64,
@@ -34,11 +34,11 @@ struct BugJson<'a> {
 
 /// Renders the output of `plants --format json`.
 pub fn render_json(result: &BugSearchResult) -> String {
-    kernel::json::to_json_line(&SearchJson {
+    kernel::json::to_json_line(&BugSearchJson {
         plants: result.bugs.iter().map(bug_json).collect(),
         left_out: &result.skipped_bugs,
         ranges: SEED_RANGE_COUNT,
-        seeds: [result.seeds.start, result.seeds.end],
+        seeds: [result.seed_range.start, result.seed_range.end],
         seconds: result.elapsed.as_secs_f64(),
         cut_short: result.stopped_early,
     })
@@ -47,7 +47,7 @@ pub fn render_json(result: &BugSearchResult) -> String {
 fn bug_json(result: &BugCatchStats) -> BugJson<'_> {
     BugJson {
         plant: result.name,
-        caught: result.ranges_with_catch as f64 / result.finished_ranges as f64,
+        caught: result.ranges_with_catch as f64 / result.finished_range_count as f64,
         check: result.top_catching_check.as_deref(),
         seeds_p50: result.seeds_p50.uncensored(),
         seeds_p95: result.seeds_p95.uncensored(),

@@ -27,7 +27,7 @@ pub(super) struct SeedRangeResult {
     pub range_index: u64,
     /// How many seeds were run, including the one that failed.
     pub seeds_run: u64,
-    pub caught: Option<BugCatch>,
+    pub first_catch: Option<BugCatch>,
     /// Elapsed wall time.
     pub wall_time: Duration,
 }
@@ -42,18 +42,18 @@ pub(super) fn search_range(
 ) -> Result<Option<SeedRangeResult>, Error> {
     let started = Instant::now();
     let mut seeds_run = 0;
-    let mut caught = None;
+    let mut first_catch = None;
     for seed in seeds {
         if stop() {
             return Ok(None);
         }
         seeds_run += 1;
-        caught = run_seed(seed)?;
-        if caught.is_some() {
+        first_catch = run_seed(seed)?;
+        if first_catch.is_some() {
             break;
         }
     }
-    Ok(Some(SeedRangeResult { range_index, seeds_run, caught, wall_time: started.elapsed() }))
+    Ok(Some(SeedRangeResult { range_index, seeds_run, first_catch, wall_time: started.elapsed() }))
 }
 
 /// The number of seeds or the CPU time until a bug was caught, or a lower bound if it was not.
@@ -68,7 +68,7 @@ pub(super) enum TimeToCatch<T> {
 impl<T: Copy> TimeToCatch<T> {
     /// Returns `spent` as a waiting time, censored if the range did not catch the bug.
     pub fn new(result: &SeedRangeResult, spent: T) -> TimeToCatch<T> {
-        if result.caught.is_some() {
+        if result.first_catch.is_some() {
             TimeToCatch::Caught(spent)
         } else {
             TimeToCatch::Censored(spent)
@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(quantile::<u64>(&[], 50), None);
     }
 
-    fn catch_at_seed(seed: u64) -> BugCatch {
+    fn make_catch(seed: u64) -> BugCatch {
         BugCatch { failed_check: "read_fresh".to_string(), seed, scenario_index: 0 }
     }
 
@@ -131,7 +131,7 @@ mod tests {
         let to_result = |(range, (seeds, caught)): (usize, &(u64, bool))| SeedRangeResult {
             range_index: range as u64,
             seeds_run: *seeds,
-            caught: caught.then(|| catch_at_seed(0)),
+            first_catch: caught.then(|| make_catch(0)),
             wall_time: Duration::from_millis(*seeds),
         };
         lengths.iter().enumerate().map(to_result).collect()
@@ -168,9 +168,9 @@ mod tests {
         let search = |bad: u64| {
             search_range(0, 0..9, &never_stop, &mut |seed| match seed {
                 n if n == bad => {
-                    Err(Error::run_failed("seed", kernel::run::PANIC_ERROR_PREFIX.to_string()))
+                    Err(Error::run_failed("seed", kernel::run::SIMULATOR_PANIC_PREFIX.to_string()))
                 }
-                5 => Ok(Some(catch_at_seed(seed))),
+                5 => Ok(Some(make_catch(seed))),
                 _ => Ok(None),
             })
         };
@@ -182,7 +182,7 @@ mod tests {
             failure.message
         );
         let result = search(8).unwrap().unwrap();
-        assert_eq!((result.seeds_run, result.caught.map(|c| c.seed)), (6, Some(5)));
+        assert_eq!((result.seeds_run, result.first_catch.map(|c| c.seed)), (6, Some(5)));
         assert!(search_range(0, 0..9, &|| true, &mut |_| Ok(None)).unwrap().is_none());
     }
 }

@@ -17,7 +17,7 @@ pub struct BugSearchResult {
     /// The number of bugs that were selected for the search.
     pub(super) selected_bug_count: usize,
     pub(super) skipped_bugs: Vec<SkippedBugs>,
-    pub(super) seeds: Range<u64>,
+    pub(super) seed_range: Range<u64>,
     pub(super) elapsed: Duration,
     /// Whether the search stopped before all ranges were finished.
     pub(super) stopped_early: bool,
@@ -45,7 +45,7 @@ pub(super) struct ShrunkCaseSize {
 /// The statistics of one bug over its finished ranges.
 pub(super) struct BugCatchStats {
     pub name: &'static str,
-    pub finished_ranges: usize,
+    pub finished_range_count: usize,
     /// The number of ranges in which the bug was caught.
     pub ranges_with_catch: usize,
     /// The check that caught the bug most often.
@@ -77,7 +77,7 @@ impl BugCatchStats {
         let seeds = TimeToCatch::sorted(seeds, u64::cmp);
         let cpu = TimeToCatch::sorted(cpu, f64::total_cmp);
         let mut checks: BTreeMap<&str, usize> = BTreeMap::new();
-        for catch in ranges.iter().filter_map(|r| r.caught.as_ref()) {
+        for catch in ranges.iter().filter_map(|r| r.first_catch.as_ref()) {
             *checks.entry(&catch.failed_check).or_default() += 1;
         }
         let ranges_with_catch: usize = checks.values().sum();
@@ -85,7 +85,7 @@ impl BugCatchStats {
         let most_frequent = checks.iter().max_by_key(|(_, count)| **count);
         Some(BugCatchStats {
             name,
-            finished_ranges: ranges.len(),
+            finished_range_count: ranges.len(),
             ranges_with_catch,
             top_catching_check: most_frequent.map(|(check, _)| (*check).to_string()),
             seeds_p50: *quantile(&seeds, 50)?,

@@ -24,7 +24,7 @@ pub struct BugSearchConfig {
     /// selected.
     pub bug_names: Vec<String>,
     /// The seeds, which are split into 20 ranges.
-    pub seeds: Range<u64>,
+    pub seed_range: Range<u64>,
     /// The time limit of the whole search.
     pub time_limit: Option<Duration>,
     /// The time limit for shrinking one failing seed per bug. Zero disables shrinking.
@@ -49,7 +49,7 @@ struct PartialSearchResults {
     /// The results for each bug, in the order of `BugSearch::targets`.
     bugs: Vec<PartialBugResults>,
     skipped_bugs: Vec<SkippedBugs>,
-    seeds: Range<u64>,
+    seed_range: Range<u64>,
     started: Instant,
     /// `None` once the result has been taken.
     progress_line: Option<ProgressLine>,
@@ -64,7 +64,7 @@ struct PartialBugResults {
 impl<'a> BugSearch<'a> {
     /// Checks the config and loads the scenarios. The time budget starts here.
     pub fn new(session: &'a Session, config: BugSearchConfig) -> Result<BugSearch<'a>, Error> {
-        let Range { start, end } = config.seeds;
+        let Range { start, end } = config.seed_range;
         let seeds_per_range = (end - start) / SEED_RANGE_COUNT;
         if seeds_per_range == 0 {
             let text = format!(
@@ -82,7 +82,7 @@ impl<'a> BugSearch<'a> {
         let state = PartialSearchResults {
             bugs: targets.iter().map(empty).collect(),
             skipped_bugs,
-            seeds: start..end,
+            seed_range: start..end,
             started: Instant::now(),
             progress_line: Some(ProgressLine::for_slow_items(
                 "plants",
@@ -119,8 +119,8 @@ impl<'a> BugSearch<'a> {
         let search = |index: usize| {
             let range = (index / targets.len()) as u64;
             let bug = index % targets.len();
-            let first = config.seeds.start + range * seeds_per_range;
-            match targets[bug].search_seeds(
+            let first = config.seed_range.start + range * seeds_per_range;
+            match targets[bug].run_until_caught(
                 session,
                 range,
                 first..first + seeds_per_range,
@@ -155,14 +155,14 @@ impl<'a> BugSearch<'a> {
             let first = {
                 let ranges = &lock_ignoring_poison(&self.partial_results).bugs[bug].range_results;
                 let first =
-                    ranges.iter().filter(|r| r.caught.is_some()).min_by_key(|r| r.range_index);
-                first.and_then(|r| r.caught.clone())
+                    ranges.iter().filter(|r| r.first_catch.is_some()).min_by_key(|r| r.range_index);
+                first.and_then(|r| r.first_catch.clone())
             };
             let Some(catch) = first else { continue };
             if stop() {
                 return;
             }
-            let size = kernel::shrink::shrink_and_measure(
+            let size = kernel::shrink::shrunk_size(
                 self.session,
                 &target.swarm_scenarios[catch.scenario_index],
                 &target.run_options(catch.seed),
@@ -187,7 +187,7 @@ impl PartialSearchResults {
     fn add_range_result(&mut self, bug: usize, result: SeedRangeResult) {
         self.bugs[bug].range_results.push(result);
         let finished = self.range_results().count() as u64;
-        let missed = self.range_results().filter(|r| r.caught.is_none()).count() as u64;
+        let missed = self.range_results().filter(|r| r.first_catch.is_none()).count() as u64;
         if let Some(progress) = &mut self.progress_line {
             progress.tick(finished, missed);
         }
@@ -212,7 +212,7 @@ impl BugSearchHandle {
             bugs: state.bugs.iter().filter_map(result).collect(),
             selected_bug_count: state.bugs.len(),
             skipped_bugs: state.skipped_bugs.clone(),
-            seeds: state.seeds.clone(),
+            seed_range: state.seed_range.clone(),
             elapsed: state.started.elapsed(),
             stopped_early: state
                 .bugs

@@ -105,7 +105,7 @@ impl TargetBug {
     }
 
     /// Runs `seeds` until one fails. Returns `None` if `stop` ended the search.
-    pub fn search_seeds(
+    pub fn run_until_caught(
         &self,
         session: &Session,
         range: u64,
@@ -117,8 +117,10 @@ impl TargetBug {
         let mut next_seed = seeds.start;
         let mut guide = CoverageGuide::default();
         search_range(range, seeds, stop, &mut |_| {
-            let (seed, branch) =
-                guide.next_branch.take().map_or((next_seed, None), |(seed, at)| (seed, Some(at)));
+            let (seed, branch) = guide
+                .pending_seed_and_branch
+                .take()
+                .map_or((next_seed, None), |(seed, at)| (seed, Some(at)));
             next_seed += u64::from(branch.is_none());
             let at = ((seed - first) % self.swarm_scenarios.len() as u64) as usize;
             let scenario = &self.swarm_scenarios[at];

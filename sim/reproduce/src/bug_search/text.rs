@@ -22,7 +22,7 @@ pub fn render_text(result: &BugSearchResult) -> String {
         lines.push(table_row([
             bug.name,
             bug.top_catching_check.as_deref().unwrap_or("-"),
-            &format!("{} of {}", bug.ranges_with_catch, bug.finished_ranges),
+            &format!("{} of {}", bug.ranges_with_catch, bug.finished_range_count),
             &bug.seeds_p50.format_with(format_thousands),
             &bug.seeds_p95.format_with(format_thousands),
             &bug.cpu_s_p50.format_with(|s| format!("{s:.1} s")),
@@ -41,7 +41,7 @@ pub fn render_text(result: &BugSearchResult) -> String {
         "\n{caught} of {} caught in {seconds:.0} s; {} per range\n",
         host::human::format_count(result.selected_bug_count, "injected bugs"),
         host::human::format_count(
-            (result.seeds.end - result.seeds.start) / SEED_RANGE_COUNT,
+            (result.seed_range.end - result.seed_range.start) / SEED_RANGE_COUNT,
             "seeds"
         )
     ));

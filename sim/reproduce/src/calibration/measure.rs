@@ -37,7 +37,7 @@ struct Benchmark {
 
 /// One kind of work, with a benchmark for each input size.
 struct BenchmarkGroup {
-    work: Calibration,
+    calibration: Calibration,
     benchmarks: Vec<Benchmark>,
 }
 
@@ -52,13 +52,13 @@ pub fn run_calibration(
         return Err(Error::usage("nothing to calibrate: no node registers a calibration"));
     }
     let mut kinds = Vec::new();
-    for BenchmarkGroup { work, benchmarks: pieces } in
+    for BenchmarkGroup { calibration, benchmarks: pieces } in
         run_benchmark_rounds(registry.calibrations.clone(), rounds)?
     {
         let timings = pieces
             .into_iter()
             .map(|p| BenchmarkTiming::new(p.input_bytes, p.repetitions_per_round, p.samples_ns));
-        kinds.push(WorkKindCost::new(&work, timings.collect()));
+        kinds.push(WorkKindCost::new(&calibration, timings.collect()));
     }
     Ok(MeasuredCosts { environment, rounds, kinds })
 }
@@ -107,10 +107,10 @@ fn run_benchmark_rounds(
 /// Prepares every benchmark and finds how many repetitions fill a round.
 async fn prepare_benchmarks(host: &Host, calibrations: Vec<Calibration>) -> Vec<BenchmarkGroup> {
     let mut kinds = Vec::new();
-    for work in calibrations {
+    for calibration in calibrations {
         let mut benchmarks = Vec::new();
-        for &input_bytes in work.sizes {
-            let mut job = (work.prepare)(host, input_bytes);
+        for &input_bytes in calibration.sizes {
+            let mut job = (calibration.prepare)(host, input_bytes);
             let mut repetitions_per_round = 1;
             while time_repetitions(&mut job, repetitions_per_round).await < ROUND_DURATION_MIN {
                 repetitions_per_round *= 2;
@@ -122,7 +122,7 @@ async fn prepare_benchmarks(host: &Host, calibrations: Vec<Calibration>) -> Vec<
                 samples_ns: Vec::new(),
             });
         }
-        kinds.push(BenchmarkGroup { work, benchmarks });
+        kinds.push(BenchmarkGroup { calibration, benchmarks });
     }
     kinds
 }

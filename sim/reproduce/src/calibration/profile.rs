@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kernel::error::Error;
-use kernel::library::machine::MEASURED_COSTS_PREFIX;
+use kernel::library::machine::MEASURED_COSTS_FILE_PREFIX;
 
 use super::cost::{BenchmarkTiming, MeasuredCosts};
 use super::text::format_duration;
@@ -12,9 +12,10 @@ use super::text::format_duration;
 /// it.
 pub fn check_profile_name(path: &Path) -> Result<(), Error> {
     let stem = path.file_stem().and_then(|s| s.to_str()).unwrap_or_default();
-    if !stem.starts_with(MEASURED_COSTS_PREFIX) || path.extension().is_none_or(|e| e != "toml") {
+    if !stem.starts_with(MEASURED_COSTS_FILE_PREFIX) || path.extension().is_none_or(|e| e != "toml")
+    {
         let text = format!(
-            "--out: the name of `{}` must match {MEASURED_COSTS_PREFIX}*.toml",
+            "--out: the name of `{}` must match {MEASURED_COSTS_FILE_PREFIX}*.toml",
             path.display()
         );
         return Err(Error::usage(text));

@@ -53,7 +53,7 @@ fn incident_json_line(entry: &IncidentMatch) -> String {
         cure: &incident.cure,
         run: pair.map(|pair| pair.unfixed_outcome.json(Some(&pair.fixed_outcome))),
         not_run: error.map(|error| error.message.as_str()),
-        alike: similarity.as_ref().map(|similarity| similarity.confirmed.as_slice()),
-        unlike: similarity.as_ref().map(|similarity| similarity.contradicted.as_slice()),
+        alike: similarity.as_ref().map(|similarity| similarity.confirmed_symptoms.as_slice()),
+        unlike: similarity.as_ref().map(|similarity| similarity.contradicted_symptoms.as_slice()),
     })
 }

@@ -28,8 +28,8 @@ pub(super) struct UserObservations {
 /// An incident's symptoms, split by whether the observations confirm them.
 #[derive(Default)]
 pub(super) struct SymptomSimilarity {
-    pub confirmed: Vec<String>,
-    pub contradicted: Vec<String>,
+    pub confirmed_symptoms: Vec<String>,
+    pub contradicted_symptoms: Vec<String>,
     /// The number of symptoms for which there is no observation.
     pub unmeasured_count: usize,
 }
@@ -74,8 +74,8 @@ impl UserObservations {
                     .then_some(true),
             };
             match holds {
-                Some(true) => similarity.confirmed.push(text.clone()),
-                Some(false) => similarity.contradicted.push(text.clone()),
+                Some(true) => similarity.confirmed_symptoms.push(text.clone()),
+                Some(false) => similarity.contradicted_symptoms.push(text.clone()),
                 None => similarity.unmeasured_count += 1,
             }
         }

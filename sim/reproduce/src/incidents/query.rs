@@ -117,12 +117,11 @@ fn rank_by_similarity(
             similarity.map_err(|why| Error::invalid_data(format!("{}: {why}", path.display())))?,
         );
     }
-    entries.retain(|entry| entry.similarity.iter().any(|s| !s.confirmed.is_empty()));
+    entries.retain(|entry| entry.similarity.iter().any(|s| !s.confirmed_symptoms.is_empty()));
     entries.sort_by_key(|entry| {
-        entry
-            .similarity
-            .as_ref()
-            .map(|s| (s.contradicted.len(), Reverse(s.confirmed.len()), s.unmeasured_count))
+        entry.similarity.as_ref().map(|s| {
+            (s.contradicted_symptoms.len(), Reverse(s.confirmed_symptoms.len()), s.unmeasured_count)
+        })
     });
     Ok(())
 }

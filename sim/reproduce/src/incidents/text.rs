@@ -22,7 +22,7 @@ const DETAIL_VIEW_WIDTH: usize = 110;
 pub fn render_text(session: &Session, matches: &IncidentMatches, paint: ColourMode) -> String {
     match &matches.entries[..] {
         [entry] if matches.matched_by_name => render_incident_details(session, entry, paint),
-        entries => render_incident_list(entries, session.registry.program(), paint),
+        entries => render_incident_list(entries, session.registry.launch_command(), paint),
     }
 }
 
@@ -43,7 +43,9 @@ fn incident_table_cells(entry: &IncidentMatch) -> Vec<String> {
         Some(Err(_)) => simulated.push("(not run; show it by name for the reason)".to_string()),
         None => {}
     }
-    if let Some(SymptomSimilarity { confirmed: holds, contradicted: fails, .. }) = &entry.similarity
+    if let Some(SymptomSimilarity {
+        confirmed_symptoms: holds, contradicted_symptoms: fails, ..
+    }) = &entry.similarity
     {
         simulated.extend(holds.iter().map(|text| format!("matches yours: {text}")));
         simulated.extend(fails.iter().map(|text| format!("differs from yours: {text}")));

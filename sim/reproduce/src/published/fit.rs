@@ -28,7 +28,7 @@ use report::interrupt::InterruptHandler;
 
 use super::score::ScoredRow;
 use super::selection::ClaimSelection;
-use crate::batch::run_batch;
+use crate::batch::run_scenario_batch;
 
 /// The number of seeds per trial.
 const SEEDS_PER_TRIAL: u64 = 2;
@@ -169,7 +169,7 @@ pub(super) fn fit_constants(
         };
         let orders: Vec<BatchEntry> = points.iter().map(order).collect::<Result<_, _>>()?;
         trial_count += points.len();
-        let runs = run_batch(session, "fit", &orders, jobs, interrupt)?;
+        let runs = run_scenario_batch(session, "fit", &orders, jobs, interrupt)?;
         Ok(runs.map(|all| all.iter().map(|runs| problem.squared_log_error(runs)).collect()))
     };
     let mut current = vec![100; problem.constants.len()];

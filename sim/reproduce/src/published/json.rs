@@ -116,6 +116,6 @@ fn elasticities_json<'a>(
             });
         }
     }
-    let Range { start, end } = sensitivity.seeds;
+    let Range { start, end } = sensitivity.seed_range;
     ElasticitiesJson { seeds: format!("{start}..{end}"), cells }
 }

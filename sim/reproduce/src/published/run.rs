@@ -23,13 +23,13 @@ pub struct ReproductionConfig {
     /// Whether to also measure how each row depends on each fitted constant or CPU cost.
     pub measures_sensitivity: bool,
     /// Whether to run scaled-down scenarios at their reduced size instead of at full scale.
-    pub runs_scaled_down: bool,
+    pub uses_reduced_scale: bool,
     /// The scenario on which to refit the report's constants first.
     pub fit_on_scenario: Option<String>,
     /// Where to write the profile with the fitted constants.
     pub fitted_profile_path: Option<PathBuf>,
     /// The seeds. `None` runs each scenario's `claim_seeds`.
-    pub seeds: Option<Range<u64>>,
+    pub seed_range: Option<Range<u64>>,
     /// The number of worker processes.
     pub jobs: usize,
 }
@@ -57,14 +57,17 @@ pub fn run_reproduction<'a>(
     interrupt: &InterruptHandler,
 ) -> Result<Option<ReproductionResult<'a>>, Error> {
     let select = |scale| ClaimSelection::new(session, config.report_or_scenario.as_deref(), scale);
-    let mut selection =
-        select(if config.runs_scaled_down { ScenarioScale::Reduced } else { ScenarioScale::Full })?;
+    let mut selection = select(if config.uses_reduced_scale {
+        ScenarioScale::Reduced
+    } else {
+        ScenarioScale::Full
+    })?;
     let started = Instant::now();
     let jobs = config.jobs;
     let mut fitted = None;
     if let Some(scenario) = &config.fit_on_scenario {
         if let Some(path) = &config.fitted_profile_path {
-            prepare_output(path)?;
+            prepare_output_dir(path)?;
         }
         let Some(new_fit) =
             fit_constants(&select(ScenarioScale::Reduced)?, scenario, jobs, interrupt)?
@@ -77,7 +80,7 @@ pub fn run_reproduction<'a>(
         }
         fitted = Some(new_fit);
     }
-    let seeds = |scenario: &Scenario| config.seeds.clone().unwrap_or(0..scenario.claims.seeds);
+    let seeds = |scenario: &Scenario| config.seed_range.clone().unwrap_or(0..scenario.claims.seeds);
     let Some(mut scores) = selection.run_and_score(&seeds, jobs, interrupt)? else {
         return Ok(None);
     };
@@ -86,7 +89,7 @@ pub fn run_reproduction<'a>(
     }
     let mut elasticities = None;
     if config.measures_sensitivity {
-        let seeds = config.seeds.clone().unwrap_or(0..u64::MAX);
+        let seeds = config.seed_range.clone().unwrap_or(0..u64::MAX);
         elasticities =
             measure_sensitivity(&select(ScenarioScale::Reduced)?, &scores, seeds, jobs, interrupt)?;
         if elasticities.is_none() {
@@ -104,7 +107,7 @@ pub fn run_reproduction<'a>(
 }
 
 /// Validates the output path and creates its directory before fitting, which takes minutes.
-fn prepare_output(path: &Path) -> Result<(), Error> {
+fn prepare_output_dir(path: &Path) -> Result<(), Error> {
     if path.is_dir() {
         return Err(Error::usage(format!("--out: {} is a directory", path.display())));
     }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kernel::claims::accept::{Spread, Verdict, compare_with_published, in_order};
-use kernel::claims::audit::row_dependencies;
+use kernel::claims::audit::constants_affecting_row;
 use kernel::claims::figure::{PrintedFigure, PublishedValue};
 use kernel::claims::{ClaimRow, SimulatedQuantity};
 use kernel::error::Error;
@@ -67,7 +67,7 @@ impl ScoredRow {
         let charged =
             batch.get(&scenario.name).map(|runs| runs.charged_work_kinds()).unwrap_or_default();
         let constants =
-            row_dependencies(scenario, row, &charged).into_iter().map(|c| c.name.clone());
+            constants_affecting_row(scenario, row, &charged).into_iter().map(|c| c.name.clone());
         let scenario = scenario.clone();
         let row = row.clone();
         let profile_constants = constants.collect();
@@ -78,7 +78,7 @@ impl ScoredRow {
     pub fn format_value_and_interval(&self) -> (String, String) {
         match (&self.simulated, &self.row.simulated) {
             (SimulatedValue::Spread(spread, _), SimulatedQuantity::Measure(_, printed)) => {
-                let show = |value| printed.reference_figure().show(value);
+                let show = |value| printed.figure_for_formatting().show(value);
                 (show(spread.p50), format!("{}..{}", show(spread.p5), show(spread.p95)))
             }
             (
@@ -146,7 +146,7 @@ fn score_row(
             Ok((SimulatedValue::SettingValue(value.unwrap_or_default()), Verdict::Nothing))
         }
         SimulatedQuantity::Measure(name, printed) => {
-            match measured(&scenario.name, name, printed.reference_figure())? {
+            match measured(&scenario.name, name, printed.figure_for_formatting())? {
                 MetricValues::Partial(present, total) => {
                     Ok((SimulatedValue::MissingInSomeSeeds(present, total), Verdict::Nothing))
                 }
@@ -165,7 +165,7 @@ fn score_row(
             let mut order_unit = String::new();
             for (other, name) in source {
                 let other = other.as_deref().unwrap_or(&scenario.name);
-                match measured(other, name, printed.reference_figure())? {
+                match measured(other, name, printed.figure_for_formatting())? {
                     MetricValues::Partial(present, total) => {
                         return Ok((
                             SimulatedValue::MissingInSomeSeeds(present, total),

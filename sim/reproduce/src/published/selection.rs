@@ -14,7 +14,7 @@ use kernel::sweep::batch::{BatchEntry, ScenarioRuns};
 use report::interrupt::InterruptHandler;
 
 use super::score::{ClaimScores, RunsByScenario, ScoredRow};
-use crate::batch::run_batch;
+use crate::batch::run_scenario_batch;
 
 /// The size at which a scaled-down scenario runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl ClaimSelection<'_> {
         if !problems.is_empty() {
             return Err(Error::invalid_data(join_problems(&problems)));
         }
-        let subject = subject.map(|subject| session.registry.report(subject).0);
+        let subject = subject.map(|subject| session.registry.lookup_published_report(subject).0);
         let wanted = subject
             .map(|subject| scenario_paths.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0));
         if let Some(selected) = wanted.filter(|_| scenario_paths.is_empty()) {
@@ -173,7 +173,7 @@ impl ClaimSelection<'_> {
             }
         }
         let name = if self.scenario_paths.is_empty() { "reproduce" } else { "reproduce a file" };
-        let Some(all) = run_batch(self.session, name, &orders, jobs, interrupt)? else {
+        let Some(all) = run_scenario_batch(self.session, name, &orders, jobs, interrupt)? else {
             return Ok(None);
         };
         let all: Vec<(BatchEntry, ScenarioRuns)> =

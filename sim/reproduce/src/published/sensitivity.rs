@@ -17,7 +17,7 @@ use report::interrupt::InterruptHandler;
 
 use super::score::{ClaimScores, RunsByScenario, ScoredRow};
 use super::selection::ClaimSelection;
-use crate::batch::run_batch;
+use crate::batch::run_scenario_batch;
 
 /// The maximum number of seeds for each perturbation.
 const PERTURBATION_SEEDS_MAX: u64 = 4;
@@ -33,7 +33,7 @@ pub(super) struct ProfileConstantId {
 
 /// The elasticity of each row with respect to each constant.
 pub(super) struct Sensitivity {
-    pub seeds: Range<u64>,
+    pub seed_range: Range<u64>,
     /// The perturbed constants, sorted.
     pub constants: Vec<ProfileConstantId>,
     elasticities: BTreeMap<(ProfileConstantId, String), f64>,
@@ -64,7 +64,7 @@ pub(super) fn measure_sensitivity(
     jobs: usize,
     interrupt: &InterruptHandler,
 ) -> Result<Option<Sensitivity>, Error> {
-    let seeds = seeds.start..seeds.end.min(seeds.start.saturating_add(PERTURBATION_SEEDS_MAX));
+    let seed_range = seeds.start..seeds.end.min(seeds.start.saturating_add(PERTURBATION_SEEDS_MAX));
     let ClaimScores { runs_by_scenario, rows, .. } = baseline;
     let session = model.session;
     let mut steps = Vec::new();
@@ -87,7 +87,7 @@ pub(super) fn measure_sensitivity(
                     session,
                     model.name_or_path(name),
                     vec![(key, value)],
-                    seeds.clone(),
+                    seed_range.clone(),
                 ) {
                     Ok(order) => {
                         orders.push(order);
@@ -108,7 +108,7 @@ pub(super) fn measure_sensitivity(
             }
         }
     }
-    let Some(runs) = run_batch(session, "sensitivity", &orders, jobs, interrupt)? else {
+    let Some(runs) = run_scenario_batch(session, "sensitivity", &orders, jobs, interrupt)? else {
         return Ok(None);
     };
     constants.sort();
@@ -130,7 +130,7 @@ pub(super) fn measure_sensitivity(
             let side = |side: usize| -> Option<(f64, f64)> {
                 let (batch, factor) = changed.get(&(constant.clone(), side))?;
                 let perturbed =
-                    ScoredRow::new(&scored.scenario, &scored.row, batch, &seeds).ok()?;
+                    ScoredRow::new(&scored.scenario, &scored.row, batch, &seed_range).ok()?;
                 Some((perturbed.scalar_value()?, *factor))
             };
             if let (Some(less), Some(more)) = (side(0), side(1))
@@ -140,5 +140,5 @@ pub(super) fn measure_sensitivity(
             }
         }
     }
-    Ok(Some(Sensitivity { seeds, constants, elasticities }))
+    Ok(Some(Sensitivity { seed_range, constants, elasticities }))
 }

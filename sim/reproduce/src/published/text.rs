@@ -8,7 +8,7 @@ use host::text::shell_quote;
 use kernel::claims::accept::Verdict;
 use kernel::claims::layout::ReportLayout;
 use kernel::claims::{ClaimRole, ClaimRow};
-use report::glossary::checked_headings;
+use report::glossary::glossary_headings;
 use report::table::{render_table, table_row, truncate_line, with_row_notes, wrap_text};
 use report::terminal::ColourMode;
 
@@ -65,7 +65,7 @@ pub fn render_text(result: &ReproductionResult<'_>, paint: ColourMode) -> String
 /// and memory used.
 pub fn render_diagnostics(result: &ReproductionResult<'_>) -> String {
     let batch = &result.scores.runs_by_scenario;
-    let program = result.selection.session.registry.program();
+    let program = result.selection.session.registry.launch_command();
     let mut text = result.fit.as_ref().map(render_fitted_constants).unwrap_or_default();
     for (name, runs) in batch {
         let scenario = shell_quote(result.selection.name_or_path(name));
@@ -104,7 +104,7 @@ fn render_fitted_constants(fit: &ProfileFit) -> String {
 /// is not descriptive.
 fn render_row_table(rows: &[&ScoredRow], paint: ColourMode) -> String {
     let mut cells = vec![table_row(
-        const { checked_headings(["row", "report", "simulated", "p5..p95", "role", "verdict"]) },
+        const { glossary_headings(["row", "report", "simulated", "p5..p95", "role", "verdict"]) },
     )];
     for scored in rows {
         let (simulated, interval) = scored.format_value_and_interval();
@@ -165,7 +165,7 @@ fn render_explanations(selection: &ClaimSelection<'_>, report: &str, rows: &[Sco
 /// Renders a legend of constants, and a table of rows by constants. A dot marks a row that did not
 /// change. A dash marks a row without a numeric value: an input, or a metric that is 0 or missing.
 fn render_elasticity_table(sensitivity: &Sensitivity, rows: &[ScoredRow]) -> String {
-    let Range { start, end } = sensitivity.seeds;
+    let Range { start, end } = sensitivity.seed_range;
     let mut text = format!(
         "\nElasticity: % change of the median per 1% change of the constant (measured at -20% \
          and +20%, seeds {start}..{end})\n"

@@ -26,7 +26,7 @@ pub(super) fn render_results_index(session: &Session, all: &[Arc<Scenario>], dir
          update-results` generates these files, including this one; do not edit them. Use `run \
          NAME` to rerun a scenario and see all of its metrics, and `explain NAME` to look up a \
          term or metric.\n",
-        session.registry.program()
+        session.registry.launch_command()
     );
     let mut section = |title: &str, headings: [&str; 3], rows: Vec<[String; 3]>| {
         if !rows.is_empty() {

@@ -18,7 +18,7 @@ use kernel::hash::short_hash;
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
-use report::glossary::checked_headings;
+use report::glossary::glossary_headings;
 use report::interrupt::InterruptHandler;
 
 use super::markdown::markdown_table;
@@ -89,7 +89,7 @@ pub(super) fn generate_report_page(
          `explain predicted`).\n\n{}\n",
         layout.title,
         format_provenance_line(session, &format!("update-results {name}")),
-        session.registry.program(),
+        session.registry.launch_command(),
         format_totals(&scores.rows.iter().collect::<Vec<_>>()).trim_end().replace('\n', "  \n"),
     );
     for table in &layout.tables {
@@ -101,7 +101,7 @@ pub(super) fn generate_report_page(
     }
     if !layout.explanations.is_empty() {
         let heads =
-            const { checked_headings(["subject", "the report's reason", "cause in simulation"]) };
+            const { glossary_headings(["subject", "the report's reason", "cause in simulation"]) };
         let lines: Vec<Vec<String>> =
             explanation_table_rows(&layout, &scores.rows).into_iter().map(Vec::from).collect();
         page.push_str(&format!("\n## Explanations\n\n{}", markdown_table(&heads, &lines)));
@@ -109,7 +109,7 @@ pub(super) fn generate_report_page(
     page.push_str(&render_all_rows(&scores));
     let pairs = sibling_table_rows(&full.sibling_pairs());
     if !pairs.is_empty() {
-        let heads = const { checked_headings(["failure", "sibling", "key", "change"]) };
+        let heads = const { glossary_headings(["failure", "sibling", "key", "change"]) };
         page.push_str("\n## Differences between sibling scenarios\n\n");
         page.push_str(&markdown_table(&heads, &pairs));
     }
@@ -120,7 +120,7 @@ pub(super) fn generate_report_page(
 /// the runs.
 fn render_all_rows(scores: &ClaimScores) -> String {
     let columns = const {
-        checked_headings([
+        glossary_headings([
             "row",
             "claim",
             "report",
@@ -159,7 +159,7 @@ fn render_all_rows(scores: &ClaimScores) -> String {
     let mut text = format!("\n## All rows\n\n{}", markdown_table(&columns, &lines));
     text.push_str(&format!("\n{}\n", format_totals(&all).trim_end().replace('\n', "  \n")));
     let heads =
-        const { checked_headings(["scenario", "seeds", "checks", "virtual time of polls"]) };
+        const { glossary_headings(["scenario", "seeds", "checks", "virtual time of polls"]) };
     text.push_str(&format!(
         "\n{}",
         markdown_table(&heads, &run_table_rows(&scores.runs_by_scenario))
@@ -184,7 +184,7 @@ fn render_quick_check_section(layout: &str, scores: &ClaimScores) -> String {
         inputs.push_str(&format!("{:?} {}\n", r.profile_constants, r.scenario.claims.seeds));
     }
     let lines: Vec<Vec<String>> = scores.rows.iter().map(line).collect();
-    let heads = const { checked_headings(["row", "report", "simulated", "p5..p95", "verdict"]) };
+    let heads = const { glossary_headings(["row", "report", "simulated", "p5..p95", "verdict"]) };
     let Range { start, end } = 0..QUICK_CHECK_SEEDS;
     let scales: BTreeSet<u64> = scores.rows.iter().map(|r| r.scenario.head.scale).collect();
     let models: String = scales

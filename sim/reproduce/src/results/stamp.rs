@@ -21,7 +21,7 @@ pub(super) fn format_provenance_line(session: &Session, arguments: &str) -> Stri
         " with uncommitted changes"
     };
     let commit = String::from_utf8_lossy(&head.stdout);
-    let program = session.registry.program();
+    let program = session.registry.launch_command();
     format!(
         "Produced at commit {}{changes}; renew it with `{program} {arguments}`.\n",
         commit.trim()

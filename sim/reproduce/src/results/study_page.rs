@@ -62,7 +62,7 @@ fn generate_study_files(
         ));
     }
     let report = StudyReport::new(&result);
-    let program = result.program_name;
+    let program = result.cli_name;
     let name = runner.name();
     let command = if result.loaded_study.study.blessed {
         format!("{program} update-results")
@@ -157,7 +157,7 @@ fn check_inputs_hash(
     let file = format!("{STUDIES_SUBDIR}/{name}.txt");
     let hint = format!(
         "run `{} study {name} --update-results` to generate it",
-        session.registry.program()
+        session.registry.launch_command()
     );
     let Ok(text) = fs::read_to_string(results.path.join(&file)) else {
         session.emit_diagnostic(&format!("{STUDIES_SUBDIR}/{name}: no results yet; {hint}\n"));

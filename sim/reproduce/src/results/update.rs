@@ -58,8 +58,11 @@ pub fn update_results(
     let studies = session.library.study_names();
     let others = reports.iter().chain(&studies).map(String::as_str);
     let existing: Vec<&str> = all.iter().map(|s| s.name.as_str()).chain(others).collect();
-    let selected: Vec<&str> =
-        config.selected_names.iter().map(|name| session.registry.report(name).0).collect();
+    let selected: Vec<&str> = config
+        .selected_names
+        .iter()
+        .map(|name| session.registry.lookup_published_report(name).0)
+        .collect();
     for name in &selected {
         require_known_name(name, existing.iter().copied(), "unknown scenario, study or report")?;
     }
@@ -139,23 +142,24 @@ fn update_scenario_pages(
     let mut progress =
         ProgressLine::for_slow_items("update-results", scenarios.len() as u64, "pages");
     progress.tick(0, 0);
-    let mut put = |scenario: &Scenario, ScenarioPage { text, exit_code, runs }: ScenarioPage| {
-        all_runs.insert(scenario.name.clone(), Arc::new(runs));
-        progress.clear();
-        if exit_code != exit::OK {
-            let name = &scenario.name;
-            let program = session.registry.program();
-            session.emit_diagnostic(&format!(
-                "{name}: its sweep exits with {exit_code}; run `{program} sweep {name}` for \
+    let mut put =
+        |scenario: &Scenario, ScenarioPage { text, exit_code, per_seed_results }: ScenarioPage| {
+            all_runs.insert(scenario.name.clone(), Arc::new(per_seed_results));
+            progress.clear();
+            if exit_code != exit::OK {
+                let name = &scenario.name;
+                let program = session.registry.launch_command();
+                session.emit_diagnostic(&format!(
+                    "{name}: its sweep exits with {exit_code}; run `{program} sweep {name}` for \
                  details\n"
-            ));
-            failing += 1;
-        }
-        dir.write_or_compare(&scenario_page_file_name(scenario), &text)?;
-        finished += 1;
-        progress.tick(finished, 0);
-        Ok::<_, Error>(())
-    };
+                ));
+                failing += 1;
+            }
+            dir.write_or_compare(&scenario_page_file_name(scenario), &text)?;
+            finished += 1;
+            progress.tick(finished, 0);
+            Ok::<_, Error>(())
+        };
     let workers = (jobs_or_cpu_count(None) / scenarios.len().max(1)).max(1);
     let generate = |i: usize| generate_scenario_page(session, scenarios[i], workers, interrupt);
     parallel_for_each(

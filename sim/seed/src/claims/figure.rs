@@ -218,7 +218,7 @@ impl PublishedValue {
     }
 
     /// The figure whose unit and precision are used to format values for comparison.
-    pub fn reference_figure(&self) -> &PrintedFigure {
+    pub fn figure_for_formatting(&self) -> &PrintedFigure {
         match self {
             PublishedValue::One(f) | PublishedValue::MoreThan(f) | PublishedValue::LessThan(f) => f,
             PublishedValue::Range(_, to) => to,
@@ -226,10 +226,10 @@ impl PublishedValue {
         }
     }
 
-    /// The released name of [`Self::reference_figure`].
+    /// The released name of [`Self::figure_for_formatting`].
     #[doc(hidden)]
     pub fn model(&self) -> &PrintedFigure {
-        self.reference_figure()
+        self.figure_for_formatting()
     }
 
     /// The interval that contains the published value, or `None` for a bound or an ordering.

@@ -17,7 +17,7 @@ impl Engine {
     /// due at the same time.
     pub(super) fn fire_fault(&mut self, at: Time, plan_entry: usize, event_host: Option<usize>) {
         let RunPhase::Load { deadline } = self.phase else { return };
-        let shared = self.shared;
+        let shared = self.run_handle;
         let mut world = shared.world();
         let history = shared.history();
         self.append_repeat_entries(&world, plan_entry);
@@ -70,7 +70,7 @@ impl Engine {
             return;
         }
         if hosts.iter().all(|host| !control.world.env.hosts[*host].has_process()) {
-            self.report.fired_on_down_hosts.insert(plan_entry);
+            self.report.entries_fired_on_down_hosts.insert(plan_entry);
         }
         // All faults end with the load phase.
         control.latest_end_time =
@@ -78,7 +78,7 @@ impl Engine {
         let text = fault.begin(&mut control, &hosts);
         let survivors = control.power_loss_outcomes;
         let repeats = control.follow_ups;
-        fired.survivors = with_host_names(&world, survivors);
+        fired.survivors = key_outcomes_by_host_name(&world, survivors);
         if fired.lasts > 0 {
             let at = fired.at + fired.lasts;
             world.env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
@@ -118,14 +118,14 @@ impl Engine {
         let Some((_, hosts)) = self.active_faults.iter().find(|(l, _)| *l == plan_entry) else {
             return;
         };
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         let (plan, fault) = &self.config.fault_plan[plan_entry];
         world.env.add_to_digest("again", fault_stream_key(plan), number);
         let mut control = FaultControl::new(
             &mut world,
             plan_entry,
             fault_stream_key(plan),
-            RNG_STEP_FAULT_AGAIN + number,
+            RNG_STEP_FAULT_FOLLOW_UP + number,
         );
         if let PlanEntry::Replayed(fired) = plan {
             control.replayed_power_losses = Some(fired.survivors.clone());
@@ -133,7 +133,7 @@ impl Engine {
         fault.again(&mut control, hosts, number);
         let survivors = control.power_loss_outcomes;
         let repeats = control.follow_ups;
-        let survivors = with_host_names(&world, survivors);
+        let survivors = key_outcomes_by_host_name(&world, survivors);
         for (after, action_number) in repeats {
             world
                 .env
@@ -151,7 +151,7 @@ impl Engine {
     pub(super) fn end_fault(&mut self, plan_entry: usize) {
         let Some(i) = self.active_faults.iter().position(|(l, _)| *l == plan_entry) else { return };
         let (_, hosts) = self.active_faults.remove(i);
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         let mut control = FaultControl::new(
             &mut world,
             plan_entry,
@@ -162,14 +162,14 @@ impl Engine {
     }
 }
 
-/// The step numbers that key a fault's random streams. Follow-up actions use `RNG_STEP_FAULT_AGAIN` plus
+/// The step numbers that key a fault's random streams. Follow-up actions use `RNG_STEP_FAULT_FOLLOW_UP` plus
 /// their own number.
 const RNG_STEP_FAULT_BEGIN: u64 = 0;
 const RNG_STEP_FAULT_END: u64 = 1;
-const RNG_STEP_FAULT_AGAIN: u64 = 2;
+const RNG_STEP_FAULT_FOLLOW_UP: u64 = 2;
 
 /// Replaces the host indices in power-loss outcomes with host names.
-fn with_host_names(
+fn key_outcomes_by_host_name(
     world: &World,
     survivors: Vec<(usize, Vec<Survivor>)>,
 ) -> Vec<(String, Vec<Survivor>)> {

@@ -30,14 +30,18 @@ const BRANCH_RNG_DISCARDS_MAX: u64 = 61;
 impl Engine {
     pub(super) fn enter_phase(&mut self, stage: RunPhase, name: &'static str) {
         (self.phase, self.phase_name) = (stage, name);
-        self.shared.emit_event(&mut self.shared.world(), 0, &KernelEvent::Phase { name });
+        self.run_handle.emit_event(&mut self.run_handle.world(), 0, &KernelEvent::Phase { name });
     }
 
     /// Advances to the next phase if the current one is finished.
     pub(super) fn advance_phase_if_done(&mut self) {
         let (now, stop, clients_left) = {
-            let world = self.shared.world();
-            (world.now(), world.env.status.is_stopped(), world.progress.unfinished_clients())
+            let world = self.run_handle.world();
+            (
+                world.now(),
+                world.env.termination.is_stop_requested(),
+                world.progress.unfinished_clients(),
+            )
         };
         if stop || self.config.stop_at.is_some_and(|until| now >= until) {
             self.phase = RunPhase::Finished;
@@ -77,8 +81,8 @@ impl Engine {
         }
         let deadline = now + PREPARE_TIMEOUT_NS;
         self.enter_phase(RunPhase::Prepare { deadline }, "prepare");
-        self.shared.history().in_prepare_phase = true;
-        self.shared.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
+        self.run_handle.history().in_prepare_phase = true;
+        self.run_handle.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
         let numbers = self.config.prepare_phase_clients.iter().copied().collect();
         self.start_clients(numbers, |workload, client| workload.load(client));
     }
@@ -87,9 +91,9 @@ impl Engine {
         let deadline = now + self.config.load_phase_ns;
         self.enter_phase(RunPhase::Load { deadline }, "load");
         {
-            let mut world = self.shared.world();
+            let mut world = self.run_handle.world();
             world.progress.begin_load(now);
-            let mut history = self.shared.history();
+            let mut history = self.run_handle.history();
             (history.triggers_armed, history.in_prepare_phase) = (true, false);
             world.env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
             self.load_started_at = now;
@@ -149,15 +153,15 @@ impl Engine {
     /// have not fired are replaced by the branch's own.
     pub(super) fn switch_to_branch(&mut self) {
         let Some(branch) = self.config.branch else { return };
-        let shared = self.shared;
+        let shared = self.run_handle;
         let mut world = shared.world();
         let mut history = shared.history();
-        let draws = world.env.draws;
+        let draws = world.env.rng_streams;
         world
             .env
             .faults
-            .record_branch(self.active_faults.iter().map(|(plan_entry, _)| *plan_entry), draws);
-        world.env.draws = draws.branch(branch.number);
+            .record_rng_branch(self.active_faults.iter().map(|(plan_entry, _)| *plan_entry), draws);
+        world.env.rng_streams = draws.branch(branch.number);
         for _ in 0..=branch.number % BRANCH_RNG_DISCARDS_MAX {
             RUN_QUEUE.with_borrow_mut(RunQueue::perturb_schedule);
             madsim::rand::random::<u64>();
@@ -190,26 +194,26 @@ impl Engine {
         start: fn(Arc<dyn WorkloadRun>, Client) -> ClientFuture,
     ) {
         let nodes = {
-            let mut world = self.shared.world();
+            let mut world = self.run_handle.world();
             world.progress.set_unfinished_clients(numbers.len());
             world.env.hosts.node_indices().len()
         };
         self.client_task_ids.clear();
         for number in numbers {
             let host = nodes + number;
-            let name = self.shared.world().env.hosts[host].name().to_string();
-            let backend = SimBackend::new(self.shared, host, 1, name);
+            let name = self.run_handle.world().env.hosts[host].name().to_string();
+            let backend = SimBackend::new(self.run_handle, host, 1, name);
             let (workload, first) = self.config.client_workloads[number].clone();
             let client = Client {
                 host: Host::new(Arc::new(backend)),
                 number: number as u64,
                 index: number as u64 - first,
-                members: self.shared.world().env.hosts.members(host),
+                members: self.run_handle.world().env.hosts.members(host),
                 skipped_ops: self.config.operation_mask.clone(),
-                shared: self.shared,
+                run_handle: self.run_handle,
                 host_index: host,
             };
-            let shared = self.shared;
+            let shared = self.run_handle;
             let root = async move {
                 // Called inside the task, so that what it spawns on madsim belongs to this host.
                 start(workload, client).await;
@@ -232,11 +236,11 @@ impl Engine {
             self.end_load_phase(now);
         }
         {
-            let mut world = self.shared.world();
+            let mut world = self.run_handle.world();
             world.env.scheduler.drop_fault_events();
             world.env.faults.disable_disk_triggers();
             world.progress.mark_healed(now);
-            self.shared.history().triggers_armed = false;
+            self.run_handle.history().triggers_armed = false;
         }
         let active_entries: Vec<usize> =
             self.active_faults.iter().map(|(plan_entry, _)| *plan_entry).collect();
@@ -244,7 +248,7 @@ impl Engine {
             self.end_fault(plan_entry);
         }
         {
-            let mut world = self.shared.world();
+            let mut world = self.run_handle.world();
             for host in world.env.hosts.node_indices() {
                 world.resume_process(host);
                 world.boot_host(host);
@@ -255,7 +259,7 @@ impl Engine {
         }
         let deadline = now + self.config.recovery_phase_ns;
         self.enter_phase(RunPhase::Recovery { deadline }, "heal");
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         world.env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
         // If all clients have already finished, the recovery phase ends immediately.
         world.env.scheduler.wake_engine();
@@ -263,7 +267,7 @@ impl Engine {
 
     /// Cancels the client tasks.
     fn end_load_phase(&mut self, now: Time) {
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         for task in &self.client_task_ids {
             world.cancel_task(*task);
         }
@@ -278,7 +282,7 @@ impl Engine {
         }
         let deadline = now + self.config.settle_phase_ns;
         self.enter_phase(RunPhase::Settle { started_at: now, deadline }, name);
-        self.shared
+        self.run_handle
             .world()
             .env
             .scheduler
@@ -288,8 +292,8 @@ impl Engine {
     /// Returns the `eventually` checks that do not hold yet, each as its name and what it is
     /// waiting for.
     fn unmet_liveness_checks(&self) -> Vec<(String, String)> {
-        let world = self.shared.world();
-        let history = self.shared.history();
+        let world = self.run_handle.world();
+        let history = self.run_handle.history();
         let view = CheckView { world: &world, host_roles: &history.host_roles };
         let eventually =
             history.active_checks.iter().filter(|w| w.claim == PropertyKind::Eventually);
@@ -304,8 +308,8 @@ impl Engine {
     /// Whether any check reports that the cluster has not recovered. Earlier missed deadlines are
     /// ignored, because they do not excuse a failed read now.
     fn is_unrecovered(&self) -> bool {
-        let world = self.shared.world();
-        let history = self.shared.history();
+        let world = self.run_handle.world();
+        let history = self.run_handle.history();
         let view = CheckView { world: &world, host_roles: &history.host_roles };
         let mut eventually =
             history.active_checks.iter().filter(|w| w.claim == PropertyKind::Eventually);
@@ -321,7 +325,7 @@ impl Engine {
         }
         let unmet = self.unmet_liveness_checks();
         if !unmet.is_empty() && now < until {
-            self.shared
+            self.run_handle
                 .world()
                 .env
                 .scheduler
@@ -332,10 +336,10 @@ impl Engine {
             self.report_liveness_failure(check, what);
         }
         {
-            let world = self.shared.world();
-            self.shared.history().close_measures(&world);
+            let world = self.run_handle.world();
+            self.run_handle.history().close_measures(&world);
         }
-        if self.config.read_back_check.is_none() {
+        if self.config.read_back_check_name.is_none() {
             return self.complete_run();
         }
         self.inject_final_fault(now);
@@ -346,12 +350,12 @@ impl Engine {
         let fault = self.config.final_fault;
         let deadline = if fault == FinalFault::None { now } else { now + FINAL_FAULT_DOWNTIME_NS };
         self.enter_phase(RunPhase::Downtime { deadline }, "blackout");
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         for host in world.env.hosts.node_indices() {
             match fault {
                 FinalFault::PowerLoss => {
                     let mut rng =
-                        world.env.draws.stream("blackout", world.env.hosts.rng_key(host), 0);
+                        world.env.rng_streams.stream("blackout", world.env.hosts.rng_key(host), 0);
                     world.power_loss(host, &mut rng, None, None);
                 }
                 FinalFault::Crash => {
@@ -378,8 +382,8 @@ impl Engine {
     /// Records a liveness violation. Each check is reported only once, so not again after the final
     /// fault.
     fn report_liveness_failure(&mut self, check: String, text: String) {
-        let world = self.shared.world();
-        let mut history = self.shared.history();
+        let world = self.run_handle.world();
+        let mut history = self.run_handle.history();
         // A muted check is not in the list and is not reported.
         let Some(watch) = history.active_checks.iter_mut().find(|w| w.word == check) else {
             return;
@@ -397,7 +401,7 @@ impl Engine {
     fn start_reboot_phase(&mut self, now: Time) {
         let deadline = now + self.config.settle_phase_ns;
         self.phase = RunPhase::Reboot { deadline };
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         for host in world.env.hosts.node_indices() {
             world.boot_host(host);
         }
@@ -406,14 +410,14 @@ impl Engine {
 
     fn poll_reboot_phase(&mut self, now: Time, until: Time) {
         let up = {
-            let world = self.shared.world();
+            let world = self.run_handle.world();
             let hosts = &world.env.hosts;
             hosts
                 .node_indices()
                 .all(|host| hosts[host].has_process() || hosts[host].has_refused_to_serve())
         };
         if now < until && !(up && self.unmet_liveness_checks().is_empty()) {
-            self.shared
+            self.run_handle
                 .world()
                 .env
                 .scheduler
@@ -424,7 +428,7 @@ impl Engine {
             self.report_liveness_failure(check, format!("after final fault: {what}"));
         }
         let overdue = self.is_unrecovered();
-        self.shared.world().progress.begin_read_back(overdue);
+        self.run_handle.world().progress.begin_read_back(overdue);
         let retries = self
             .config
             .client_workloads
@@ -435,13 +439,13 @@ impl Engine {
         let deadline =
             now + retries_ns + self.config.settle_phase_ns.max(self.config.load_phase_ns);
         self.enter_phase(RunPhase::ReadBack { deadline }, "read_back_begins");
-        self.shared.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
+        self.run_handle.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
         let all = (0..self.config.client_workloads.len()).collect();
         self.start_clients(all, |workload, client| workload.read_back(client));
     }
 
     fn finish_read_back(&mut self, clients_left: usize) {
-        let check = self.config.read_back_check.clone().filter(|_| clients_left > 0);
+        let check = self.config.read_back_check_name.clone().filter(|_| clients_left > 0);
         if let Some(check) = check {
             let text = format!(
                 "{clients_left} of {} clients were still reading back when the time for it ran out; \

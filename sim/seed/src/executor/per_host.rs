@@ -81,7 +81,10 @@ fn handle_panic(
             world.env.scheduler.schedule(now, EngineEvent::Panicked { host, boot, message: text });
         }
         _ => {
-            world.env.status.set_panic(format!("a madsim task that belongs to no host: {text}"));
+            world
+                .env
+                .termination
+                .set_panic(format!("a madsim task that belongs to no host: {text}"));
             world.env.scheduler.wake_engine();
         }
     }
@@ -101,7 +104,7 @@ struct MadsimNode {
 struct WorkerDispatcher {
     weak_self: Weak<Mutex<WorkerDispatcher>>,
     runtime_handle: Handle,
-    shared: RunHandle,
+    run_handle: RunHandle,
     engine: Box<Engine>,
     clock: MadsimClock,
     /// The hosts by number, then the engine's node, then the timekeeper's.
@@ -119,7 +122,7 @@ struct WorkerDispatcher {
 impl WorkerDispatcher {
     fn start(
         handle: &Handle,
-        shared: RunHandle,
+        run_handle: RunHandle,
         PerHostHandover { engine, clock, .. }: PerHostHandover,
         ids: &[NodeId],
     ) -> Arc<Mutex<WorkerDispatcher>> {
@@ -130,7 +133,7 @@ impl WorkerDispatcher {
             is_paused: false,
         };
         let mut nodes: Vec<MadsimNode> = ids.iter().map(node).collect();
-        let world = shared.world();
+        let world = run_handle.world();
         for (host, node) in nodes.iter_mut().enumerate().take(world.env.hosts.len()) {
             node.host_generation = Some(world.env.hosts.task_generation(host));
         }
@@ -139,7 +142,7 @@ impl WorkerDispatcher {
             Mutex::new(WorkerDispatcher {
                 weak_self: this.clone(),
                 runtime_handle: handle.clone(),
-                shared,
+                run_handle,
                 engine,
                 spin_detector: SpinDetector::new(clock.clone()),
                 clock,
@@ -154,9 +157,9 @@ impl WorkerDispatcher {
             let mut this = dispatcher.lock().expect("not shared yet");
             (0..ids.len()).for_each(|node| this.spawn_worker(node));
             // The poll that spawned the madsim task may also have stopped its host.
-            shared.world().env.hosts.request_madsim_sync();
+            run_handle.world().env.hosts.request_madsim_sync();
             this.sync_nodes_with_hosts();
-            shared.world().env.scheduler.replace_madsim_clock(Some(this.clock.clone()));
+            run_handle.world().env.scheduler.replace_madsim_clock(Some(this.clock.clone()));
         }
         dispatcher
     }
@@ -185,7 +188,7 @@ impl WorkerDispatcher {
 
     /// Runs one poll of the worker of `node`, which polls at most one runner.
     fn poll_worker(&mut self, node: usize) {
-        let shared = self.shared;
+        let shared = self.run_handle;
         RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
         // Borrowing the world brings it up to madsim's time. Time does not advance while the runner
         // is polled.
@@ -221,7 +224,7 @@ impl WorkerDispatcher {
         if self.next_runner.is_some() {
             return worker.wake_by_ref();
         }
-        let world = self.shared.world();
+        let world = self.run_handle.world();
         while self.alarms_with_timers.first().is_some_and(|at| *at <= world.now()) {
             self.alarms_with_timers.pop_first();
         }
@@ -234,7 +237,7 @@ impl WorkerDispatcher {
     /// The node on which the runner is polled.
     fn node_of(&self, runner: RunnerId) -> usize {
         let Some(id) = runner.task_id() else { return self.engine_node_index() };
-        let world = self.shared.world();
+        let world = self.run_handle.world();
         let task = world.env.scheduler.task(id);
         if task.is_done() || self.nodes[task.host()].is_paused {
             self.engine_node_index()
@@ -245,11 +248,11 @@ impl WorkerDispatcher {
 
     /// Kills, pauses and resumes madsim nodes to match their hosts.
     fn sync_nodes_with_hosts(&mut self) {
-        if !self.shared.world().env.hosts.take_needs_madsim_sync() {
+        if !self.run_handle.world().env.hosts.take_needs_madsim_sync() {
             return;
         }
         for number in 0..self.engine_node_index() {
-            let world = self.shared.world();
+            let world = self.run_handle.world();
             let generation = world.env.hosts[number]
                 .has_process()
                 .then(|| world.env.hosts.task_generation(number));
@@ -282,13 +285,13 @@ impl WorkerDispatcher {
     fn detect_livelock(&mut self) {
         let timekeeper =
             self.nodes[self.timekeeper_node_index()].worker_waker.as_ref().expect("being polled");
-        let mut world = self.shared.world();
+        let mut world = self.run_handle.world();
         let now = world.now();
         if let Some(text) =
             self.spin_detector.check_and_rearm(now, timekeeper, &self.runtime_handle)
         {
-            if !world.env.status.has_livelock() {
-                world.env.status.set_livelock(text);
+            if !world.env.termination.has_livelock() {
+                world.env.termination.set_livelock(text);
             }
             world.env.scheduler.wake_engine();
         }

@@ -1,6 +1,6 @@
 //! Fault actions on clients. A fault can request a change in a client's behaviour (a retry hint).
 //! Faults are independent of workloads, so the workload decides whether and how to follow it
-//! (`workload::Client::use_retry_hints`). Each request is recorded under its plan entry and
+//! (`workload::Client::read_retry_hints`). Each request is recorded under its plan entry and
 //! withdrawn under the same entry.
 
 use host::unit::Ratio;

@@ -44,8 +44,8 @@ impl FaultControl<'_> {
         let replayed_power_losses = None;
         let outcomes = Vec::new();
         let follow_ups = Vec::new();
-        let recorded_rng = world.env.draws.stream("fire", key, step);
-        let action_rng = world.env.draws.stream("act", key, step);
+        let recorded_rng = world.env.rng_streams.stream("fire", key, step);
+        let action_rng = world.env.rng_streams.stream("act", key, step);
         FaultControl {
             world,
             plan_entry_index,
@@ -113,7 +113,7 @@ impl FaultControl<'_> {
     /// can thus repeat the choices of its start, even if the run has branched in between.
     pub fn repeatable_rng(&self, name: &str) -> Rng {
         let start_streams = self.world.env.faults.pre_branch_streams(self.plan_entry_index);
-        start_streams.unwrap_or(self.world.env.draws).stream(name, self.stream_key, 0)
+        start_streams.unwrap_or(self.world.env.rng_streams).stream(name, self.stream_key, 0)
     }
 
     /// The released name of [`Self::repeatable_rng`].

@@ -101,7 +101,7 @@ impl FaultControl<'_> {
             return 0;
         }
         let env = &mut self.world.env;
-        let mut rng = env.draws.stream("damage", self.stream_key, env.hosts.rng_key(host));
+        let mut rng = env.rng_streams.stream("damage", self.stream_key, env.hosts.rng_key(host));
         let cause = DamageCause {
             line: self.plan_entry_index,
             shows: how.shows,
@@ -128,14 +128,14 @@ impl FaultControl<'_> {
         let has_files = self.world.storage.disk(host).files().used() > 0;
         let had_effect = self.world.env.hosts[host].has_process() || has_files;
         self.world.replace_disk(host, None);
-        self.world.storage.disk_mut(host).begin_wipe(self.plan_entry_index);
+        self.world.storage.disk_mut(host).mark_wipe_active(self.plan_entry_index);
         self.add_effects(u64::from(had_effect));
         true
     }
 
     /// Boots the host if this fault wiped it.
     pub fn unwipe(&mut self, host: usize) {
-        if self.world.storage.disk_mut(host).end_wipe(self.plan_entry_index) {
+        if self.world.storage.disk_mut(host).clear_active_wipe(self.plan_entry_index) {
             self.boot(host);
         }
     }
@@ -145,7 +145,7 @@ impl FaultControl<'_> {
     pub fn snapshot_disk(&mut self, host: usize) -> bool {
         let admitted = self.try_admit_to_budget(host, Budget::Forgets);
         if admitted {
-            self.world.storage.disk_mut(host).back_up(self.plan_entry_index);
+            self.world.storage.disk_mut(host).save_backup(self.plan_entry_index);
         }
         admitted
     }
@@ -158,14 +158,21 @@ impl FaultControl<'_> {
 
     /// Cuts the host's power and reboots it with the disk that this fault saved with
     /// `snapshot_disk`. Does nothing if there is no copy.
-    pub fn restore_disk(&mut self, host: usize) {
-        if let Some(files) = self.world.storage.disk_mut(host).take_backup(self.plan_entry_index) {
+    pub fn restore_disk_snapshot(&mut self, host: usize) {
+        if let Some(files) = self.world.storage.disk_mut(host).remove_backup(self.plan_entry_index)
+        {
             self.world.replace_disk(host, Some(files));
             self.add_effects(1);
             if !self.world.env.hosts[host].is_kept_down() {
                 self.world.boot_host(host);
             }
         }
+    }
+
+    /// The released name of [`Self::restore_disk_snapshot`].
+    #[doc(hidden)]
+    pub fn restore_disk(&mut self, host: usize) {
+        self.restore_disk_snapshot(host)
     }
 
     /// Admits the host to a `[tolerates]` budget, or returns false if the budget is used up. A

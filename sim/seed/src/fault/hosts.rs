@@ -55,23 +55,23 @@ impl FaultControl<'_> {
 
     /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.
     pub fn stop_clock(&mut self, host: usize) {
-        self.world.clocks[host].stop(&mut self.world.env, self.plan_entry_index);
+        self.world.clocks[host].begin_stop_fault(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Undoes this fault's `stop_clock`. The clocks never catch up on the time that they missed.
     pub fn unstop_clock(&mut self, host: usize) {
-        self.world.clocks[host].unstop(&mut self.world.env, self.plan_entry_index);
+        self.world.clocks[host].end_stop_fault(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Stops the host's timers while its clocks keep running, as in a system suspend. The timers
     /// resume when every fault that stopped them has ended.
     pub fn stop_timers(&mut self, host: usize) {
-        self.world.clocks[host].suspend(&mut self.world.env, self.plan_entry_index);
+        self.world.clocks[host].suspend_host(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Undoes this fault's `stop_timers`. Each timer then waits for its remaining time.
     pub fn start_timers(&mut self, host: usize) {
-        self.world.clocks[host].unsuspend(&mut self.world.env, self.plan_entry_index);
+        self.world.clocks[host].resume_host(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Rounds the host's clock readings down to multiples of `step_ns`. If several faults overlap,

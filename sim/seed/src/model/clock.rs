@@ -106,16 +106,16 @@ impl HostClock {
     }
 
     /// Restarts stopped clocks from their last reading. Timer deadlines must be recomputed.
-    pub fn restart(&mut self, now: Time) {
+    pub fn unstop(&mut self, now: Time) {
         if std::mem::replace(&mut self.is_stopped, false) {
             self.anchor_time = now;
         }
     }
 
-    /// The released name of [`Self::restart`].
+    /// The released name of [`Self::unstop`].
     #[doc(hidden)]
     pub fn go_on(&mut self, now: Time) {
-        self.restart(now)
+        self.unstop(now)
     }
 
     /// Suspends the host. Timer deadlines must be recomputed.

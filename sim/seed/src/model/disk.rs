@@ -191,8 +191,14 @@ impl DirtyPageTracker {
     }
 
     /// When the oldest dirty byte that is not in flight was written.
-    pub fn oldest(&self) -> Option<Time> {
+    pub fn oldest_dirty_time(&self) -> Option<Time> {
         self.files_by_dirty_age.first().map(|age| age.0)
+    }
+
+    /// The released name of [`Self::oldest_dirty_time`].
+    #[doc(hidden)]
+    pub fn oldest(&self) -> Option<Time> {
+        self.oldest_dirty_time()
     }
 
     /// The number of bytes over the dirty limit, or `None` if writers need not block.
@@ -208,20 +214,32 @@ impl DirtyPageTracker {
 
     /// Returns the file to write back now: the one with the oldest dirty byte, if that byte has
     /// expired or the cache is over half of its dirty limit.
-    pub fn writeback_due(&self, now: Time) -> Option<FileNo> {
+    pub fn file_due_for_writeback(&self, now: Time) -> Option<FileNo> {
         let (oldest, file) = *self.files_by_dirty_age.first()?;
         let old = oldest.saturating_add(self.writeback_after_ns) <= now;
         (old || self.is_over_background_limit()).then_some(file)
     }
 
-    /// When `writeback_due` will next return a file, assuming no further writes.
-    pub fn writeback_next(&self, now: Time) -> Option<Time> {
-        let oldest = self.oldest()?;
+    /// The released name of [`Self::file_due_for_writeback`].
+    #[doc(hidden)]
+    pub fn writeback_due(&self, now: Time) -> Option<FileNo> {
+        self.file_due_for_writeback(now)
+    }
+
+    /// When `file_due_for_writeback` will next return a file, assuming no further writes.
+    pub fn next_writeback_time(&self, now: Time) -> Option<Time> {
+        let oldest = self.oldest_dirty_time()?;
         Some(if self.is_over_background_limit() {
             now
         } else {
             oldest.saturating_add(self.writeback_after_ns).max(now)
         })
+    }
+
+    /// The released name of [`Self::next_writeback_time`].
+    #[doc(hidden)]
+    pub fn writeback_next(&self, now: Time) -> Option<Time> {
+        self.next_writeback_time(now)
     }
 
     /// Whether the dirty bytes that are not in flight exceed half of the limit.

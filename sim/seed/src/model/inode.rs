@@ -230,7 +230,7 @@ impl Inode {
         if self.latent_damage.is_empty() {
             untouched
         } else {
-            untouched.min(self.latent_damage.first_unwritten_offset())
+            untouched.min(self.latent_damage.first_failed_fsync_offset())
         }
     }
 

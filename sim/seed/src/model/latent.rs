@@ -129,21 +129,21 @@ impl LatentDamage {
     }
 
     /// The offset of the first byte whose fsync failed, or `u64::MAX` if there is none.
-    pub fn first_unwritten_offset(&self) -> u64 {
+    pub fn first_failed_fsync_offset(&self) -> u64 {
         let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
         unwritten.map(|l| l.offset).min().unwrap_or(u64::MAX)
     }
 
     /// The parts of `from..to` that a failed fsync left unwritten.
-    pub fn unwritten_ranges(&self, from: u64, to: u64) -> Vec<LatentRange> {
+    pub fn failed_fsync_ranges(&self, from: u64, to: u64) -> Vec<LatentRange> {
         let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
         unwritten.filter_map(|l| l.intersect(from, to)).collect()
     }
 
     /// Removes the parts of `from..to` that a failed fsync left unwritten, and keeps all other
     /// damage.
-    pub fn forget_unwritten(&mut self, from: u64, to: u64) {
-        for part in self.unwritten_ranges(from, to) {
+    pub fn clear_failed_fsync_ranges(&mut self, from: u64, to: u64) {
+        for part in self.failed_fsync_ranges(from, to) {
             self.clear_range(part.offset, part.end());
         }
     }

@@ -129,18 +129,18 @@ impl Link {
             return TransmitOutcome::Held;
         }
         let arrival = self.schedule_arrival(now, bytes, latency_sample);
-        TransmitOutcome::Arrives(arrival.saturating_add(self.retransmit_delay(losses)))
+        TransmitOutcome::Arrives(arrival.saturating_add(self.total_retransmit_delay(losses)))
     }
 
     /// The sum of the retransmission timeouts for `losses` consecutive losses.
-    fn retransmit_delay(&self, losses: u32) -> u64 {
+    fn total_retransmit_delay(&self, losses: u32) -> u64 {
         (0..losses).fold(0, |sum, n| self.law.retry_delay(n).saturating_add(sum))
     }
 
     /// The time until the final retransmission of a stream message that is sent now with this loss
     /// sample.
     pub fn loss_delay_ns(&self, now: Time, loss_sample: u64) -> u64 {
-        self.retransmit_delay(self.consecutive_losses(now, loss_sample))
+        self.total_retransmit_delay(self.consecutive_losses(now, loss_sample))
     }
 
     /// The released name of [`Self::loss_delay_ns`].

@@ -70,7 +70,7 @@ pub struct MemoryParams {
 
 impl MemoryParams {
     /// No memory limit and no collector. Used for clients.
-    pub const FREE: MemoryParams = MemoryParams {
+    pub const UNLIMITED: MemoryParams = MemoryParams {
         collector: Collector::None,
         limit: u64::MAX,
         heap_limit: u64::MAX,
@@ -84,6 +84,10 @@ impl MemoryParams {
         pause_per_live_mb_ns: 0,
         pause_per_large_mb_ns: 0,
     };
+
+    /// The released name of [`Self::UNLIMITED`].
+    #[doc(hidden)]
+    pub const FREE: MemoryParams = Self::UNLIMITED;
 
     /// How long a full collection stops the world.
     pub fn full_pause(&self, live: u64, large: u64) -> Time {
@@ -141,7 +145,7 @@ struct MemoryClaimUsage {
     large_object_bytes: u64,
     young_bytes: u64,
     /// The generation in which `young_bytes` was counted.
-    young_generation: u64,
+    young_bytes_epoch: u64,
 }
 
 /// The memory of one host's process, across all its boots.
@@ -158,9 +162,9 @@ pub struct Heap {
     old_garbage_bytes: u64,
     large_garbage_bytes: u64,
     /// The bytes of small objects allocated since the last collection. Each collection starts a new
-    /// `generation`.
+    /// `gc_epoch`.
     small_bytes_since_gc: u64,
-    generation: u64,
+    gc_epoch: u64,
     /// The memory use above which a full collection is due.
     full_gc_threshold_bytes: u64,
     pending_collection: Option<Collection>,
@@ -194,7 +198,7 @@ impl Heap {
             small_object_bytes: 0,
             large_object_bytes: 0,
             young_bytes: 0,
-            young_generation: self.generation,
+            young_bytes_epoch: self.gc_epoch,
         };
         let id = match self.free_claim_ids.pop() {
             Some(id) => id,
@@ -256,7 +260,7 @@ impl Heap {
         let large = self.live_large_bytes + self.large_garbage_bytes;
         let ns = self.params.full_pause(self.live_small_bytes + self.live_large_bytes, large);
         (self.young_garbage_bytes, self.old_garbage_bytes, self.large_garbage_bytes) = (0, 0, 0);
-        (self.small_bytes_since_gc, self.generation) = (0, self.generation + 1);
+        (self.small_bytes_since_gc, self.gc_epoch) = (0, self.gc_epoch + 1);
         self.update_full_gc_threshold();
         self.add_pending_collection(Collection { full: true, live: self.live(), garbage, ns });
     }
@@ -293,7 +297,7 @@ impl Heap {
     }
 
     /// Returns the total bytes and the number of claims for each claim name.
-    pub fn claimed(&self) -> BTreeMap<&'static str, (u64, u64)> {
+    pub fn claim_totals_by_name(&self) -> BTreeMap<&'static str, (u64, u64)> {
         let mut by_name: BTreeMap<&'static str, (u64, u64)> = BTreeMap::new();
         for usage in self.claims.iter().flatten() {
             let (bytes, count) = by_name.entry(usage.name).or_default();
@@ -301,6 +305,12 @@ impl Heap {
             *count += 1;
         }
         by_name
+    }
+
+    /// The released name of [`Self::claim_totals_by_name`].
+    #[doc(hidden)]
+    pub fn claimed(&self) -> BTreeMap<&'static str, (u64, u64)> {
+        self.claim_totals_by_name()
     }
 
     /// Accounts for one more object, collecting first if necessary. Fails if it does not fit.
@@ -342,7 +352,7 @@ impl Heap {
 
     fn collect_young(&mut self) {
         let garbage = std::mem::take(&mut self.young_garbage_bytes);
-        self.generation += 1;
+        self.gc_epoch += 1;
         let live = self.live();
         let ns = self.params.young_pause_ns;
         self.add_pending_collection(Collection { full: false, live, garbage, ns });
@@ -372,8 +382,8 @@ impl Heap {
             usage.large_object_bytes += bytes;
             self.live_large_bytes += bytes;
         } else {
-            if usage.young_generation != self.generation {
-                (usage.young_generation, usage.young_bytes) = (self.generation, 0);
+            if usage.young_bytes_epoch != self.gc_epoch {
+                (usage.young_bytes_epoch, usage.young_bytes) = (self.gc_epoch, 0);
             }
             usage.small_object_bytes += bytes;
             usage.young_bytes += bytes;
@@ -384,8 +394,8 @@ impl Heap {
     /// Drops `bytes` from a claim.
     fn shrink_claim(&mut self, id: u64, bytes: u64) {
         let usage = self.claims[id as usize].as_mut().expect("the claim exists");
-        if usage.young_generation != self.generation {
-            (usage.young_generation, usage.young_bytes) = (self.generation, 0);
+        if usage.young_bytes_epoch != self.gc_epoch {
+            (usage.young_bytes_epoch, usage.young_bytes) = (self.gc_epoch, 0);
         }
         let large = if bytes >= self.params.large_object {
             bytes.min(usage.large_object_bytes)

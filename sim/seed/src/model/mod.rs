@@ -41,7 +41,7 @@ mod tests_share;
 /// The former name of `tolerance`.
 #[doc(hidden)]
 pub mod atlas {
-    pub use super::tolerance::{Budget, Tolerance as Atlas};
+    pub use super::tolerance::{Budget, CorruptionBudgets as Atlas};
 }
 
 /// A point of virtual time, in nanoseconds since the start of the run.

@@ -252,11 +252,17 @@ impl<K: Ord + Copy> RoundRobin<K> {
     }
 
     /// Removes the unfinished jobs of a key. Its freezes remain.
-    pub fn clear(&mut self, now: Time, key: K) {
+    pub fn clear_key(&mut self, now: Time, key: K) {
         while let Some(job) = self.queues.get(&key).and_then(|queue| queue.jobs.front()) {
             let job = job.id;
             self.drop_job(now, key, job);
         }
+    }
+
+    /// The released name of [`Self::clear_key`].
+    #[doc(hidden)]
+    pub fn clear(&mut self, now: Time, key: K) {
+        self.clear_key(now, key)
     }
 
     /// The number of unfinished jobs of a key, including the running one.
@@ -265,8 +271,14 @@ impl<K: Ord + Copy> RoundRobin<K> {
     }
 
     /// The number of servers that have a job.
-    pub fn busy(&self) -> u32 {
+    pub fn busy_server_count(&self) -> u32 {
         self.servers.iter().flatten().count() as u32
+    }
+
+    /// The released name of [`Self::busy_server_count`].
+    #[doc(hidden)]
+    pub fn busy(&self) -> u32 {
+        self.busy_server_count()
     }
 
     fn next_event(&self) -> Option<(Time, ServerEvent, usize)> {

@@ -68,7 +68,7 @@ proptest! {
         prop_assert_eq!((clock.mono(before + stopped_ns), clock.wall(before + stopped_ns)), (at_stop, wall));
         prop_assert_eq!(clock.true_time(Mono(at_stop.0 + ahead)), u64::MAX);
         prop_assert!(clock.true_time(at_stop) <= before);
-        clock.restart(before + stopped_ns);
+        clock.unstop(before + stopped_ns);
         prop_assert_eq!(clock.mono(before + stopped_ns + after), reference.mono(before + after));
         let at = clock.true_time(Mono(at_stop.0 + ahead));
         prop_assert!(at >= before + stopped_ns && clock.mono(at).0 >= at_stop.0 + ahead);

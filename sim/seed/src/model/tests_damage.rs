@@ -69,14 +69,14 @@ proptest! {
         let bytes = read_whole_file(&files, file);
         for i in 0..5_000u64 {
             let still_damaged = i >= at && i < at + len && !(i >= from && i < from + count);
-            let bad = files.unreadable(file, i, 1).is_some();
+            let bad = files.unreadable_cause(file, i, 1).is_some();
             prop_assert!(still_damaged || (bytes[i as usize] == 7 && !bad), "{}", i);
             prop_assert!(!still_damaged || !unreadable || bad, "{}", i);
         }
         let fully_repaired = from <= at && from + count >= at + len;
         prop_assert_eq!(files.take_damage_report().damaged, !fully_repaired);
         files.write_at(file, &[(0, vec![7; 5_000].into())]).unwrap();
-        prop_assert!(files.unreadable(file, 0, u64::MAX).is_none());
+        prop_assert!(files.unreadable_cause(file, 0, u64::MAX).is_none());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Property tests of disk costs and page cache accounting. After any sequence of writes, fsyncs and
-//! write-backs, the cache matches a naive model with three numbers per file, and `writeback_next`
-//! returns the first time at which `writeback_due` returns a file.
+//! write-backs, the cache matches a naive model with three numbers per file, and `next_writeback_time`
+//! returns the first time at which `file_due_for_writeback` returns a file.
 
 use std::collections::BTreeMap;
 
@@ -91,21 +91,21 @@ proptest! {
             let waiting: u64 = naive.values().map(|n| n.0).sum();
             let oldest = naive.iter().filter(|(_, n)| n.0 > 0).map(|(f, n)| (n.2, *f)).min();
             prop_assert_eq!(cache.total(), total);
-            prop_assert_eq!(cache.oldest(), oldest.map(|o| o.0));
+            prop_assert_eq!(cache.oldest_dirty_time(), oldest.map(|o| o.0));
             prop_assert_eq!(cache.bytes_over_limit(), (total > 1_000).then(|| total - 1_000));
             let due = oldest.filter(|o| o.0 + 50 <= now || waiting > 500).map(|o| o.1);
-            prop_assert_eq!(cache.writeback_due(now), due);
-            match cache.writeback_next(now) {
+            prop_assert_eq!(cache.file_due_for_writeback(now), due);
+            match cache.next_writeback_time(now) {
                 Some(at) => {
-                    prop_assert!(cache.writeback_due(at).is_some());
-                    prop_assert!(at == now || cache.writeback_due(at - 1).is_none());
+                    prop_assert!(cache.file_due_for_writeback(at).is_some());
+                    prop_assert!(at == now || cache.file_due_for_writeback(at - 1).is_none());
                 }
                 None => prop_assert_eq!(oldest, None),
             }
         }
         cache.clear();
-        prop_assert_eq!((cache.total(), cache.oldest()), (0, None));
-        prop_assert_eq!(cache.writeback_next(now), None);
+        prop_assert_eq!((cache.total(), cache.oldest_dirty_time()), (0, None));
+        prop_assert_eq!(cache.next_writeback_time(now), None);
     }
 
     #[test]

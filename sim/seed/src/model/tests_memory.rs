@@ -136,7 +136,7 @@ proptest! {
             prop_assert_eq!(heap.allocated(), allocated);
             prop_assert!(heap.peak() >= heap.held() && heap.held() <= law.limit);
         }
-        let claims: u64 = heap.claimed().values().map(|(_, count)| count).sum();
+        let claims: u64 = heap.claim_totals_by_name().values().map(|(_, count)| count).sum();
         prop_assert_eq!(claims, allocations.len() as u64);
     }
 

@@ -57,7 +57,7 @@ impl JobLog {
         self.completed.extend(done.into_iter().map(|job| (at, job)));
     }
 
-    fn completed_after(&self, at: Time) -> Vec<(Time, u64)> {
+    fn completions_after(&self, at: Time) -> Vec<(Time, u64)> {
         self.completed.iter().copied().filter(|d| d.0 > at).collect()
     }
 
@@ -112,7 +112,7 @@ fn run_script(servers: u32, entries: &[(Time, bool, SchedulerOp)], polls: &[u8])
         }
     }
     log.advance_event_by_event(&mut share, 1_000_000);
-    assert_eq!((share.next_event_time(), share.busy()), (None, 0));
+    assert_eq!((share.next_event_time(), share.busy_server_count()), (None, 0));
     log
 }
 
@@ -156,7 +156,7 @@ proptest! {
             prop_assert_eq!(&log.dropped, &polled.dropped);
             // After the script both runs process every event, so the completion times are exact.
             let last = entries.last().unwrap().0;
-            prop_assert_eq!(log.completed_after(last), polled.completed_after(last));
+            prop_assert_eq!(log.completions_after(last), polled.completions_after(last));
         }
     }
 
@@ -173,7 +173,7 @@ proptest! {
             sum += demand;
             expected.push((sum, job as u64));
         }
-        prop_assert!(share.busy() <= 1);
+        prop_assert!(share.busy_server_count() <= 1);
         log.advance_event_by_event(&mut share, 1_000_000);
         prop_assert_eq!(log.completed, expected);
     }
@@ -194,7 +194,7 @@ proptest! {
         let mut end = 0;
         while let Some(at) = share.next_event_time() {
             let backlogged = (0..6).filter(|key| share.queued(*key) > 0).count() as u32;
-            prop_assert_eq!(share.busy(), servers.min(backlogged));
+            prop_assert_eq!(share.busy_server_count(), servers.min(backlogged));
             share.advance(at, &mut Vec::new());
             end = at;
         }
@@ -335,5 +335,5 @@ fn dropping_a_job_starts_the_next_job_of_its_key() {
     assert!(share.drop_job(17, 0, 2));
     share.submit(18, 1u8, 5, 2);
     share.advance(20, &mut done);
-    assert_eq!((done, share.busy(), share.next_event_time()), (vec![4, 5], 0, None));
+    assert_eq!((done, share.busy_server_count(), share.next_event_time()), (vec![4, 5], 0, None));
 }

@@ -30,29 +30,39 @@ pub enum Budget {
 
 /// The two corruption budgets and the hosts charged to each.
 #[derive(Clone, Debug, Default)]
-pub struct Tolerance {
-    max_damaged: usize,
-    max_forgetful: usize,
-    damaged: BTreeSet<usize>,
-    forgetful: BTreeSet<usize>,
+pub struct CorruptionBudgets {
+    max_damaged_hosts: usize,
+    max_silent_loss_hosts: usize,
+    damaged_hosts: BTreeSet<usize>,
+    silent_loss_hosts: BTreeSet<usize>,
 }
 
-impl Tolerance {
+impl CorruptionBudgets {
     /// Creates budgets that allow detectable corruption on `damages` hosts and undetectable data
     /// loss on `forgets` hosts.
-    pub fn new(damages: usize, forgets: usize) -> Tolerance {
-        Tolerance { max_damaged: damages, max_forgetful: forgets, ..Tolerance::default() }
+    pub fn new(damages: usize, forgets: usize) -> CorruptionBudgets {
+        CorruptionBudgets {
+            max_damaged_hosts: damages,
+            max_silent_loss_hosts: forgets,
+            ..CorruptionBudgets::default()
+        }
     }
 
     /// Returns the largest number of hosts that can fail while a majority remains.
-    pub fn minority(nodes: usize) -> usize {
+    pub fn largest_minority(nodes: usize) -> usize {
         nodes.saturating_sub(1) / 2
+    }
+
+    /// The released name of [`Self::largest_minority`].
+    #[doc(hidden)]
+    pub fn minority(nodes: usize) -> usize {
+        Self::largest_minority(nodes)
     }
 
     /// Returns whether this host's durable data may be corrupted detectably, and charges the host
     /// to the budget if so.
     pub fn try_admit_damage(&mut self, host: usize) -> bool {
-        try_admit_host(&mut self.damaged, self.max_damaged, host)
+        try_admit_host(&mut self.damaged_hosts, self.max_damaged_hosts, host)
     }
 
     /// The released name of [`Self::try_admit_damage`].
@@ -64,7 +74,7 @@ impl Tolerance {
     /// Returns whether this host may lose durable data undetectably, and charges the host to the
     /// budget if so.
     pub fn try_admit_silent_loss(&mut self, host: usize) -> bool {
-        try_admit_host(&mut self.forgetful, self.max_forgetful, host)
+        try_admit_host(&mut self.silent_loss_hosts, self.max_silent_loss_hosts, host)
     }
 
     /// The released name of [`Self::try_admit_silent_loss`].
@@ -76,8 +86,8 @@ impl Tolerance {
     /// Formats a budget as it is written in a scenario, such as `damages = 2`.
     pub fn show(&self, budget: Budget) -> String {
         match budget {
-            Budget::Damages => format!("damages = {}", self.max_damaged),
-            Budget::Forgets => format!("forgets = {}", self.max_forgetful),
+            Budget::Damages => format!("damages = {}", self.max_damaged_hosts),
+            Budget::Forgets => format!("forgets = {}", self.max_silent_loss_hosts),
         }
     }
 }
@@ -90,6 +100,10 @@ fn try_admit_host(admitted: &mut BTreeSet<usize>, budget: usize, host: usize) ->
     true
 }
 
+// Released names.
+#[doc(hidden)]
+pub use self::CorruptionBudgets as Tolerance;
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -99,7 +113,7 @@ mod tests {
     #[test]
     fn losing_a_minority_leaves_a_majority() {
         for nodes in 1..20 {
-            let left = nodes - Tolerance::minority(nodes);
+            let left = nodes - CorruptionBudgets::largest_minority(nodes);
             assert!(2 * left > nodes, "{nodes}");
             assert!(2 * (left - 1) <= nodes, "{nodes}: the minority could be one larger");
         }
@@ -111,7 +125,7 @@ mod tests {
             damages in 0usize..4, forgets in 0usize..4,
             requests in prop::collection::vec((any::<bool>(), 0usize..7), 0..60),
         ) {
-            let mut tolerance = Tolerance::new(damages, forgets);
+            let mut tolerance = CorruptionBudgets::new(damages, forgets);
             let mut admitted = [BTreeSet::new(), BTreeSet::new()];
             for (forgetting, host) in requests {
                 let is_admitted = if forgetting {

@@ -20,7 +20,7 @@ use host::unit::{Size, nanos, parse_duration, show_duration};
 
 use super::expect::ExpectedOutcome;
 use super::{
-    EACH_OCCURRENCE, FiredFault, LatencyMode, Mask, Plan, When, WhenSpec, is_node_name, params,
+    EACH_OCCURRENCE, FiredFault, JitterMode, Mask, Plan, When, WhenSpec, is_node_name, params,
 };
 use crate::Time;
 use crate::branch::Branch;
@@ -81,7 +81,7 @@ impl Plan {
             let _ = writeln!(out, "branch = \"{branch}\"");
         }
         let _ = writeln!(out, "tool = {}", quote_toml_string(env!("CARGO_PKG_VERSION")));
-        if self.sky == LatencyMode::Calm {
+        if self.sky == JitterMode::Calm {
             let _ = writeln!(out, "weather = {}", quote_toml_string(NO_JITTER_KEYWORD));
         }
         if let Some(load) = self.load {
@@ -207,7 +207,7 @@ fn read_plan_table(reader: &mut SettingsReader<'_>) -> Plan {
     };
     let seed = read_plan_value(reader, "seed", seed);
     let latency_mode = read_plan_value(reader, "weather", |text| match text {
-        NO_JITTER_KEYWORD => Ok(LatencyMode::Calm),
+        NO_JITTER_KEYWORD => Ok(JitterMode::Calm),
         _ => {
             Err(format!("unknown value `{text}`; the only allowed value is `{NO_JITTER_KEYWORD}`"))
         }
@@ -292,7 +292,7 @@ fn read_fired_fault(
     section: &str,
     nodes: u64,
 ) -> Option<FiredFault> {
-    let head: FiredHead = reader.settings(section, "");
+    let head: FiredHead = reader.read_settings(section, "");
     let hosts = reader.read_list(section, "hosts");
     if let Some(host) = hosts.iter().find(|h| !is_node_name(h, nodes)) {
         let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
@@ -307,7 +307,7 @@ fn read_fired_fault(
         return None;
     };
     let mut params = Params::new();
-    reader.fields(section, "", &definition.fields, &mut |name, text| {
+    reader.read_fields(section, "", &definition.fields, &mut |name, text| {
         params.insert(name.to_string(), text.to_string());
         definition.validate_param(name, text)
     });

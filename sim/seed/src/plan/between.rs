@@ -49,13 +49,19 @@ impl Setting for HostGroups {
 
 impl HostGroups {
     /// Splits `hosts`, the resolved hosts in order, into the groups.
-    pub fn groups<'a>(&self, mut hosts: &'a [usize]) -> Vec<&'a [usize]> {
+    pub fn split_hosts<'a>(&self, mut hosts: &'a [usize]) -> Vec<&'a [usize]> {
         let take = |group: &Vec<String>| {
             let (members, rest) = hosts.split_at(group.len().min(hosts.len()));
             hosts = rest;
             members
         };
         self.0.iter().map(take).collect()
+    }
+
+    /// The released name of [`Self::split_hosts`].
+    #[doc(hidden)]
+    pub fn groups<'a>(&self, hosts: &'a [usize]) -> Vec<&'a [usize]> {
+        self.split_hosts(hosts)
     }
 
     /// Reads the key `name` of a `[[fault]]`, written as a string, a list or a list of lists.

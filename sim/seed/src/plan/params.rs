@@ -135,7 +135,7 @@ mod tests {
         }
     }
 
-    fn validate_test_param(name: &str, text: &str) -> Result<(), String> {
+    fn validate_fixture_param(name: &str, text: &str) -> Result<(), String> {
         let run = |_, _: AllTypesSettings, _| std::future::pending();
         validate_param_spec(&node("w", "A word.", &[], &[], |_| Ok(()), run), name, text)
     }
@@ -146,21 +146,25 @@ mod tests {
 
     #[test]
     fn both_bounds_of_a_range_are_validated() {
-        assert_eq!(validate_test_param("time", "1ms..1s|3ms"), Ok(()));
-        assert!(validate_test_param("time", "1ms..2s").is_err(), "out of range");
-        assert!(validate_test_param("time", "1ms..2").is_err(), "no unit");
+        assert_eq!(validate_fixture_param("time", "1ms..1s|3ms"), Ok(()));
+        assert!(validate_fixture_param("time", "1ms..2s").is_err(), "out of range");
+        assert!(validate_fixture_param("time", "1ms..2").is_err(), "no unit");
         assert!(
-            validate_test_param("time", "3ms..2ms").unwrap_err().contains("starts after it ends")
+            validate_fixture_param("time", "3ms..2ms")
+                .unwrap_err()
+                .contains("starts after it ends")
         );
         assert!(
-            validate_test_param("rate", "1B/s..2B/s").unwrap_err().contains("cannot sample from")
+            validate_fixture_param("rate", "1B/s..2B/s")
+                .unwrap_err()
+                .contains("cannot sample from")
         );
-        assert_eq!(validate_test_param("share", "0.1%..0.4%"), Ok(()));
-        assert_eq!(validate_test_param("size", "1B..1MiB"), Ok(()));
-        assert_eq!(validate_test_param("count", "1..9"), Ok(()));
-        assert!(validate_test_param("count", "1..10").is_err());
-        assert_eq!(validate_test_param("word", "a|b"), Ok(()));
-        assert!(validate_test_param("word", "a|c").is_err());
+        assert_eq!(validate_fixture_param("share", "0.1%..0.4%"), Ok(()));
+        assert_eq!(validate_fixture_param("size", "1B..1MiB"), Ok(()));
+        assert_eq!(validate_fixture_param("count", "1..9"), Ok(()));
+        assert!(validate_fixture_param("count", "1..10").is_err());
+        assert_eq!(validate_fixture_param("word", "a|b"), Ok(()));
+        assert!(validate_fixture_param("word", "a|c").is_err());
     }
 
     #[test]

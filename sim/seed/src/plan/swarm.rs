@@ -35,8 +35,14 @@ pub struct Swarm {
 
 impl Swarm {
     /// Returns whether this seed disables the fault `kind`.
-    pub fn is_off(&self, draws: &RandomStreams, kind: &str) -> bool {
+    pub fn disables_fault(&self, draws: &RandomStreams, kind: &str) -> bool {
         draws.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
+    }
+
+    /// The released name of [`Self::disables_fault`].
+    #[doc(hidden)]
+    pub fn is_off(&self, draws: &RandomStreams, kind: &str) -> bool {
+        self.disables_fault(draws, kind)
     }
 }
 
@@ -139,7 +145,8 @@ mod tests {
 
     #[test]
     fn fault_kinds_are_disabled_independently_at_the_configured_rate() {
-        let off = |kind, seed| test_swarm_settings().is_off(&RandomStreams::new(seed), kind);
+        let off =
+            |kind, seed| test_swarm_settings().disables_fault(&RandomStreams::new(seed), kind);
         let count = |kind| (0..2000).filter(|seed| off(kind, *seed)).count();
         assert!((500..700).contains(&count("crash")), "{}", count("crash"));
         let both = (0..2000).filter(|seed| off("crash", *seed) && off("pause", *seed)).count();

@@ -4,7 +4,7 @@ use super::options::Options;
 use crate::draw::RandomStreams;
 use crate::engine::EngineConfig;
 use crate::history::Trace;
-use crate::plan::LatencyMode;
+use crate::plan::JitterMode;
 use crate::scenario::Scenario;
 use crate::world::{Env, Faults, OptionalObserver, World};
 
@@ -16,12 +16,12 @@ pub(super) fn build_world(
     options: &Options,
     draws: RandomStreams,
     setup: &EngineConfig,
-    latency_mode: LatencyMode,
+    latency_mode: JitterMode,
 ) -> World {
     let nodes = scenario.cluster.hosts as usize;
     let clients = setup.client_workloads.len();
     let mut profile = scenario.profile.clone();
-    if latency_mode == LatencyMode::Calm {
+    if latency_mode == JitterMode::Calm {
         profile.hardware.remove_jitter();
     }
     let tolerance = scenario.atlas.clone();

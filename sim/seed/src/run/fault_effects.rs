@@ -106,7 +106,7 @@ fn explain_no_effect(
         let names = names.join(", ");
         let budget = world.env.faults.tolerance().show(*budget);
         (NoEffectReason::Spared, format!("skipped {names}: over the [tolerates] limit ({budget})"))
-    } else if report.fired_on_down_hosts.contains(&index) {
+    } else if report.entries_fired_on_down_hosts.contains(&index) {
         let were = if fired.hosts.len() == 1 { "was" } else { "were" };
         (NoEffectReason::Down, format!("{hosts} {were} down"))
     } else {

@@ -35,7 +35,7 @@ pub(super) fn read_checks(
     let settings = settings::read_optional_keys(
         r,
         node,
-        registry.node(node).and_then(|node| node.duration_jitter),
+        registry.node(node).and_then(|node| node.default_duration_jitter),
     );
     let mut checks = read_check_lists(r, registry, node);
     if settings.consistency.is_some() {

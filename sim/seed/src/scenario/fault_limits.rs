@@ -10,7 +10,7 @@ use host::settings::Text;
 use host::unit::{Ratio, parse_duration_range};
 
 use crate::doc::{SettingsReader, TomlDoc};
-use crate::model::tolerance::Tolerance;
+use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::Swarm;
 use crate::registry::did_you_mean;
 
@@ -60,10 +60,10 @@ pub(super) fn with_canonical_keys(doc: &TomlDoc) -> Cow<'_, TomlDoc> {
 }
 
 impl ToleratesTable {
-    pub(super) fn to_tolerance(&self, nodes: u64) -> Result<Tolerance, String> {
+    pub(super) fn to_budgets(&self, nodes: u64) -> Result<CorruptionBudgets, String> {
         let nodes = nodes as usize;
         let damages = match self.damages.0.as_str() {
-            "minority" => Tolerance::minority(nodes),
+            "minority" => CorruptionBudgets::largest_minority(nodes),
             text => text.parse().ok().filter(|n| *n <= nodes).ok_or_else(|| {
                 format!(
                     "`{text}` is not valid; expected `minority` or a number of hosts from 0 to \
@@ -77,14 +77,14 @@ impl ToleratesTable {
                 self.forgets
             ));
         }
-        Ok(Tolerance::new(damages, self.forgets as usize))
+        Ok(CorruptionBudgets::new(damages, self.forgets as usize))
     }
 }
 
 /// Reads `[swarm]`. Each key in `around` names a setting whose value is a timeout. A range
 /// contributes both of its bounds.
 pub(super) fn read_swarm_table(r: &mut SettingsReader<'_>) -> Swarm {
-    let head: SwarmTable = r.settings("swarm", "");
+    let head: SwarmTable = r.read_settings("swarm", "");
     let mut around = Vec::new();
     for key in r.read_list("swarm", "around") {
         let Some(value) = r.effective.iter().find(|e| e.key == key).map(|e| e.value.clone()) else {

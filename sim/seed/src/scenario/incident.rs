@@ -32,7 +32,7 @@ impl Incident {
         if !r.doc.has_table("incident") {
             return None;
         }
-        let incident: Incident = r.settings("incident", "");
+        let incident: Incident = r.read_settings("incident", "");
         let Incident { symptom, system, source, reported, remedy, differs, .. } = &incident;
         let needed = [
             ("symptom", symptom),

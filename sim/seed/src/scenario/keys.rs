@@ -11,7 +11,7 @@ use super::{CheckTable, CiBudget, Cluster, Incident, Limits, ShowsTable, TopLeve
 use crate::plan::FaultHead;
 
 /// A table's name and its keys.
-pub type Table = (&'static str, Vec<SettingField>);
+pub type TableSchema = (&'static str, Vec<SettingField>);
 
 fn with_extra_keys(
     declared: Vec<SettingField>,
@@ -26,7 +26,7 @@ fn with_extra_keys(
 }
 
 /// Returns all tables of a scenario. The one with an empty name holds the top-level keys.
-pub fn tables() -> Vec<Table> {
+pub fn tables() -> Vec<TableSchema> {
     vec![
         (
             "",
@@ -198,3 +198,7 @@ const CLAIM_KEY_DOCS: KeyDocs = &[
         "Why the simulation misses the figure, or where the system's source code contradicts it.",
     ),
 ];
+
+// Released names.
+#[doc(hidden)]
+pub use self::TableSchema as Table;

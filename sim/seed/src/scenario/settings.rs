@@ -87,7 +87,7 @@ pub(super) fn read_optional_keys(
 fn read_present_keys<S: Settings>(r: &mut SettingsReader<'_>, section: &str) {
     let without_default = |field| SettingField { default: "", ..field };
     let fields: Vec<SettingField> = S::fields().into_iter().map(without_default).collect();
-    r.fields(section, "", &fields, &mut |name, text| S::default().set(name, text));
+    r.read_fields(section, "", &fields, &mut |name, text| S::default().set(name, text));
 }
 
 /// The keys at the top level, for `explain`.

@@ -10,7 +10,7 @@ use host::settings::{Setting, suggest_spelling};
 use crate::doc::SettingsReader;
 use crate::plan::is_node_name;
 use crate::registry::{Params, Registry};
-use crate::workload::{HostNameSetting, SetupWorkload, Workload};
+use crate::workload::{HostNameSetting, SetupPhaseWorkload, Workload};
 
 /// Returns the workloads, and whether any of them records wall-clock time.
 pub(super) fn read_workloads(
@@ -41,7 +41,7 @@ pub(super) fn read_workloads(
         dated |= definition.dated;
         let mut params = Params::new();
         let problems_before = r.problems.len();
-        r.fields(&section, "", &definition.fields, &mut |name, text| {
+        r.read_fields(&section, "", &definition.fields, &mut |name, text| {
             params.insert(name.to_string(), text.to_string());
             let is_host =
                 definition.fields.iter().any(|f| f.name == name && f.kind == HostNameSetting::KIND);
@@ -55,7 +55,7 @@ pub(super) fn read_workloads(
             continue;
         }
         match definition.make(&params) {
-            Ok(workload) if is_preload => out.push(Arc::new(SetupWorkload(workload))),
+            Ok(workload) if is_preload => out.push(Arc::new(SetupPhaseWorkload(workload))),
             Ok(workload) => out.push(workload),
             Err((_, why)) => r.add_problem(&section, why),
         }

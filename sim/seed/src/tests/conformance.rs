@@ -97,7 +97,7 @@ fn run_conformance_case(case: &'static ConformanceCase, seed: u64) -> Result<(),
                 .shared
                 .world()
                 .env
-                .status
+                .termination
                 .tolerate_node_failures();
             let first = host.name() == "n1" && !hosts.lock().unwrap().contains_key("n1");
             hosts.lock().unwrap().insert(host.name().to_string(), host.clone());

@@ -30,7 +30,7 @@ fn completion_times(
         let name = host.name().to_string();
         let worker = thread.clone();
         drop(thread.spawn("works", async move {
-            worker.run(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
+            worker.run_job(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
             let took = with_world(|world| world.now()) - WORK_START_NS;
             reports.lock().unwrap().push((name, took / 1_000_000));
         }));

@@ -15,7 +15,7 @@ const UNSYNCED_BYTES: u64 = 6_000;
 fn reboot(power_loss: bool) {
     with_world(|world| {
         if power_loss {
-            let mut rng = world.env.draws.stream("test", 0, 0);
+            let mut rng = world.env.rng_streams.stream("test", 0, 0);
             world.power_loss(0, &mut rng, None, None);
         } else {
             world.crash_process(0);

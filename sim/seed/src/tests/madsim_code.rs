@@ -219,7 +219,9 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
             }
             "madsim::net" => drop(madsim::net::TcpListener::bind("0.0.0.0:7000").await?),
             "madsim::fs" => drop(madsim::fs::File::create("log").await?),
-            "Thread::run" => host.thread("main").run(Work { kind: "any", bytes: 1 }, || ()).await,
+            "Thread::run_job" => {
+                host.thread("main").run_job(Work { kind: "any", bytes: 1 }, || ()).await
+            }
             "std::thread" => drop(std::thread::spawn(|| ())),
             _ => drop(tokio_real::spawn(async {})),
         }
@@ -227,7 +229,7 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
     }
     let everywhere = ["madsim::net", "madsim::fs", "std::thread", "tokio::spawn"];
     let cases = everywhere.iter().flat_map(|api| [(*api, false), (*api, true)]);
-    for (api, spawned) in cases.chain([("Thread::run", true)]) {
+    for (api, spawned) in cases.chain([("Thread::run_job", true)]) {
         let registry = leak(registry_with_node(move |host, _| async move {
             if spawned {
                 spawn(call_unsupported_api(host, api)).await?

@@ -83,7 +83,7 @@ struct ModelState {
     link_params: (u64, Ratio, Option<Rate>),
     /// (partitioned, partitioned or held, some node is unreachable from another, number of
     /// per-message faults).
-    connectivity: (bool, bool, bool, usize),
+    network_fault_state: (bool, bool, bool, usize),
     reads_slowly: bool,
     disk_speed: u32,
     free_space: u64,
@@ -102,15 +102,15 @@ fn capture_model_state(world: &mut World) -> ModelState {
     let now = env.now();
     let timer_delivery_time = clocks[0].add_timer_lateness(env, 7);
     let link = network.link_model((0, 1));
-    let clock = clocks[0].model();
-    let other = clocks[1].model();
+    let clock = clocks[0].raw_clock();
+    let other = clocks[1].raw_clock();
     ModelState {
         link_params: (link.extra_latency_ns, link.loss_at(now), link.bandwidth),
-        connectivity: (
+        network_fault_state: (
             link.is_cut(),
             network.is_blocked((0, 1)),
             network.any_node_is_unreachable(env),
-            network.message_fault_count(),
+            network.active_message_fault_count(),
         ),
         reads_slowly: network.reads_slowly(0),
         disk_speed: storage.first_device_mut(0).speed_ppm(),
@@ -122,7 +122,7 @@ fn capture_model_state(world: &mut World) -> ModelState {
         clock_is_precise: clocks[0].read_mono(env) == clock.mono(now),
         cpu_speed: cpus.speed_ppm(0),
         timer_delivery_time,
-        client_retry_hints: env.faults.use_retry_hints(CLIENT_HOST_INDEX),
+        client_retry_hints: env.faults.read_retry_hints(CLIENT_HOST_INDEX),
     }
 }
 

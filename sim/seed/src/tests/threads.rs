@@ -57,7 +57,7 @@ fn dropping_the_future_unblocks_the_thread() {
     let polls = poll_times_beside_task(|host, _| async move {
         let thread = host.thread("t");
         host.clock().sleep(ms(10)).await;
-        let blocked = thread.block(std::future::pending::<()>());
+        let blocked = thread.block_on(std::future::pending::<()>());
         assert!(host.clock().timeout(ms(20), blocked).await.is_none());
         host.clock().sleep(ms(500)).await;
     });
@@ -73,7 +73,7 @@ fn cancelling_the_task_unblocks_the_thread() {
         let own = thread.clone();
         clock.sleep(ms(10)).await;
         let task = thread.spawn("cancelled", async move {
-            own.block(own.block(std::future::pending::<()>())).await;
+            own.block_on(own.block_on(std::future::pending::<()>())).await;
         });
         let clock = host.clock();
         drop(host.thread("other").spawn("cancels", async move {
@@ -103,7 +103,7 @@ fn thread_stays_blocked_across_a_pause_until_reboot() {
             other.sleep(ms(20)).await;
             with_world(|world| reboot(world, 0));
         }));
-        thread.block(std::future::pending::<()>()).await;
+        thread.block_on(std::future::pending::<()>()).await;
     });
     let second = polls.iter().rposition(|at| *at == 0).expect("two boots");
     assert!(polls[..second].iter().all(|at| *at <= 10), "{polls:?}");
@@ -120,10 +120,10 @@ fn timed_out_work_inside_a_block_stops_using_the_thread() {
             let thread = host.thread("t");
             let clock = host.clock();
             let work = Work { kind: "conformance_hold", bytes: 0 };
-            let span = thread.block(async {
-                assert!(clock.timeout(ms(5), thread.run(work, || ())).await.is_none());
+            let span = thread.block_on(async {
+                assert!(clock.timeout(ms(5), thread.run_job(work, || ())).await.is_none());
                 let start = clock.now();
-                thread.run(work, || clock.now().since(start)).await
+                thread.run_job(work, || clock.now().since(start)).await
             });
             *result_slot.lock().unwrap() = Some(span.await);
         }

@@ -373,7 +373,7 @@ host::events! {
 }
 
 /// A node that uses the network, disk, CPU and clock, so that all of them affect the digest.
-async fn busy_node(host: host::Host, members: host::Members) -> std::io::Result<()> {
+async fn node_using_all_resources(host: host::Host, members: host::Members) -> std::io::Result<()> {
     let me = members.get(members.me).expect("a member").clone();
     let listener = host.net().listen(&me.peer_addr).await?;
     let inner = host.clone();
@@ -400,7 +400,7 @@ async fn busy_node(host: host::Host, members: host::Members) -> std::io::Result<
                 tx.send(Traffic("x"), vec![n as u8; 100].into()).await?;
             }
         }
-        host.thread("main").run(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
+        host.thread("main").run_job(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
         file.append(Traffic("wal"), vec![1; 5000].into()).await?;
         file.sync(Traffic("wal")).await?;
     }
@@ -408,7 +408,7 @@ async fn busy_node(host: host::Host, members: host::Members) -> std::io::Result<
 
 #[test]
 fn seed_gives_the_same_digest_on_any_thread() {
-    let registry = leak(registry_with_node(busy_node));
+    let registry = leak(registry_with_node(node_using_all_resources));
     let scenario = parse_scenario(registry, BASE_SCENARIO);
     let digest = |seed, weave, perturbed| {
         let options = Options { weave, perturbed, other_wall: perturbed, ..Options::seed(seed) };

@@ -20,12 +20,12 @@ use crate::profile::Profile;
 #[derive(Default)]
 pub(crate) struct Env {
     pub profile: Profile,
-    pub draws: RandomStreams,
+    pub rng_streams: RandomStreams,
     pub hosts: Hosts,
     pub scheduler: Scheduler,
     pub faults: Faults,
     pub stats: RunStats,
-    pub status: TerminationStatus,
+    pub termination: TerminationStatus,
     pub digest: Digest,
     pub event_outbox: KernelEventOutbox,
     pub observer: OptionalObserver,
@@ -34,14 +34,14 @@ pub(crate) struct Env {
 impl Env {
     pub fn new(
         profile: Profile,
-        draws: RandomStreams,
+        rng_streams: RandomStreams,
         nodes: usize,
         clients: usize,
         faults: Faults,
     ) -> Env {
         let hosts = Hosts::new(nodes, clients);
         let scheduler = Scheduler::new(hosts.len());
-        Env { profile, draws, hosts, scheduler, faults, ..Env::default() }
+        Env { profile, rng_streams, hosts, scheduler, faults, ..Env::default() }
     }
 
     #[inline]
@@ -86,10 +86,10 @@ impl Env {
     /// Handles the trigger event of `plan_entry` on `host`: schedules the fault `after` ns after
     /// `from`.
     pub fn trigger_fault(&mut self, plan_entry: usize, host: usize, from: Time, after: Time) {
-        match self.faults.on_trigger(&self.draws, plan_entry, host, from, after) {
+        match self.faults.on_trigger(&self.rng_streams, plan_entry, host, from, after) {
             Ok(Some((at, fire))) => self.scheduler.schedule(at, fire),
             Ok(None) => {}
-            Err(livelock) => self.status.set_livelock(livelock.to_string()),
+            Err(livelock) => self.termination.set_livelock(livelock.to_string()),
         }
     }
 

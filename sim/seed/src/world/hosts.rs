@@ -118,7 +118,7 @@ impl Hosts {
     pub fn submit_stop_wait(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
         let state = &mut self.hosts[host];
         if state.stop_requested_by.is_some() {
-            return scheduler.completed_request(host, Ok(OpOutput::Unit));
+            return scheduler.open_completed_request(host, Ok(OpOutput::Unit));
         }
         let ticket = scheduler.open_request(host, WaitReason::StopRequest);
         state.stop_waiters.push(ticket);
@@ -164,7 +164,7 @@ pub(crate) struct Host {
     /// The node exited because its disk is damaged, and is not restarted.
     refused_to_serve: bool,
     /// The state that the previous boot left in memory.
-    retained_memory: Option<RetainedState>,
+    previous_boot_memory: Option<RetainedState>,
     /// The boot that the last power loss ended. That boot cannot leave state in memory.
     power_loss_boot: u32,
     /// The node settings that faults have overridden.
@@ -253,12 +253,12 @@ impl Host {
     /// power since.
     pub fn retain_memory(&mut self, boot: u32, remains: RetainedState) {
         if self.boot_number == boot && self.power_loss_boot != boot {
-            self.retained_memory = Some(remains);
+            self.previous_boot_memory = Some(remains);
         }
     }
 
     pub fn take_retained_memory(&mut self) -> Option<RetainedState> {
-        self.retained_memory.take()
+        self.previous_boot_memory.take()
     }
 
     /// Records that a fault makes a task of this boot panic.
@@ -331,7 +331,7 @@ impl Host {
 
     pub(super) fn power_off(&mut self) {
         self.powered = false;
-        self.retained_memory = None;
+        self.previous_boot_memory = None;
         self.power_loss_boot = self.boot_number;
     }
 

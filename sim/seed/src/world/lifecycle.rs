@@ -42,7 +42,7 @@ impl World {
         }
         let span = env.profile.hardware.boot_time;
         let boot = u64::from(env.hosts[host].boot_number());
-        let mut rng = env.draws.stream("boot", env.hosts.rng_key(host), boot);
+        let mut rng = env.rng_streams.stream("boot", env.hosts.rng_key(host), boot);
         let after = rng.between(nanos(span.min), nanos(span.max));
         env.hosts[host].power_on();
         env.scheduler.schedule_in(after, EngineEvent::Boot { host });
@@ -115,10 +115,10 @@ impl World {
 
     /// Powers the host off and replaces its disk with `files`, or with an empty disk.
     pub(crate) fn replace_disk(&mut self, host: usize, files: Option<Files>) {
-        let mut unused = self.env.draws.stream("change_disk", 0, 0);
+        let mut unused = self.env.rng_streams.stream("change_disk", 0, 0);
         self.power_loss(host, &mut unused, Some(&[]), None);
         self.env.hosts[host].set_refused_to_serve(false);
-        self.storage.disk_mut(host).replace_or_wipe(&mut self.env, files);
+        self.storage.disk_mut(host).replace_files_or_wipe(&mut self.env, files);
     }
 
     /// Handles a memory request, which may start a garbage collection or get the process killed.
@@ -206,7 +206,7 @@ impl World {
                 env.hosts[host].set_refused_to_serve(true);
             }
             NodeFailureCause::Unexplained => {
-                env.status.record_node_failure(format!("{}{why}", env.hosts[host].name()));
+                env.termination.record_node_failure(format!("{}{why}", env.hosts[host].name()));
             }
         }
     }

@@ -46,7 +46,7 @@ impl Memory {
         let hardware = &env.profile.hardware;
         let host = |host| {
             let params =
-                if env.hosts.is_node(host) { hardware.memory() } else { MemoryParams::FREE };
+                if env.hosts.is_node(host) { hardware.memory() } else { MemoryParams::UNLIMITED };
             HostMemory { heap: Heap::new(params), gc_pause: None }
         };
         Memory {
@@ -95,7 +95,7 @@ impl Memory {
         let heap = &mut self.by_host[host].heap;
         heap.collect();
         let Some(collection) = heap.take_collection() else {
-            return env.scheduler.completed_request(host, Ok(OpOutput::Unit));
+            return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
         };
         let ticket = env.scheduler.open_request(host, WaitReason::GarbageCollection);
         self.begin_gc_pause(env, cpus, host, collection).waiters.push(ticket);

@@ -98,7 +98,7 @@ pub(crate) enum EngineEvent {
     /// The run branches from its seed's random streams.
     BranchRng,
     /// The state of all hosts is recorded, and the run ends.
-    Snapshot,
+    SnapshotAndFinish,
 }
 
 impl From<NetworkEvent> for ScheduledEvent {
@@ -116,11 +116,11 @@ impl From<EngineEvent> for ScheduledEvent {
 impl ScheduledEvent {
     /// Whether this event is the simulator's own bookkeeping, which no task waits for.
     pub fn is_bookkeeping(&self) -> bool {
-        use EngineEvent::{AdvancePhase, BranchRng, Snapshot};
+        use EngineEvent::{AdvancePhase, BranchRng, SnapshotAndFinish};
         self.is_fault_event()
             || matches!(
                 self,
-                ScheduledEvent::Engine(AdvancePhase | BranchRng | Snapshot)
+                ScheduledEvent::Engine(AdvancePhase | BranchRng | SnapshotAndFinish)
                     | ScheduledEvent::Writeback(_)
             )
     }

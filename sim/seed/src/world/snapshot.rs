@@ -89,12 +89,12 @@ fn host_snapshot(
         name: host_state.name().to_string(),
         boots: host_state.boot_number(),
         state,
-        clock: (world.clocks[host].model().mono(now).0, world.clocks.wall_error_ns(now, host)),
+        clock: (world.clocks[host].raw_clock().mono(now).0, world.clocks.wall_error_ns(now, host)),
         tasks: tasks.into_iter().map(|((a, b, c), n)| (a, b, c, n)).collect(),
         files: world.storage.disk(host).describe_files(),
         connections: world.network.connection_stats_by_peer(env, host),
         memory: (heap.live(), heap.garbage(), heap.peak()),
-        claims: (heap.claimed().into_iter())
+        claims: (heap.claim_totals_by_name().into_iter())
             .map(|(reason, (bytes, count))| (reason.to_string(), bytes, count))
             .collect(),
         said: events

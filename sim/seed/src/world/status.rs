@@ -4,7 +4,7 @@
 /// Whether the run has to end, and why.
 #[derive(Default)]
 pub(crate) struct TerminationStatus {
-    stopped: bool,
+    stop_requested: bool,
     livelock_message: Option<String>,
     panic_message: Option<String>,
     tolerates_node_failures: bool,
@@ -12,12 +12,12 @@ pub(crate) struct TerminationStatus {
 
 impl TerminationStatus {
     /// Ends the run at its next phase step. Called once the verdict is known.
-    pub fn stop(&mut self) {
-        self.stopped = true;
+    pub fn request_stop(&mut self) {
+        self.stop_requested = true;
     }
 
-    pub fn is_stopped(&self) -> bool {
-        self.stopped
+    pub fn is_stop_requested(&self) -> bool {
+        self.stop_requested
     }
 
     pub fn has_livelock(&self) -> bool {

@@ -20,7 +20,7 @@ pub struct CompareConfig {
     /// The system that the store is configured to resemble.
     pub system: &'static TunableSystem,
     /// The members' settings (`--now`), where they differ from the system's defaults.
-    pub current_settings: Vec<(String, String)>,
+    pub current_member_settings: Vec<(String, String)>,
     /// The number of real runs per configuration, and also of simulated ones. At least 2.
     pub runs_per_configuration: u64,
     /// How long each run writes before the first kill.

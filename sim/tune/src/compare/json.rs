@@ -78,8 +78,8 @@ fn metric_json(unit: &'static str, row: MetricComparison) -> MetricJson {
     let MetricComparison {
         real,
         simulated,
-        real_spread: spread,
-        median_error: off,
+        real_mean_abs_difference: spread,
+        median_difference: off,
         tolerance: aim,
     } = row;
     MetricJson { unit, real, simulated, spread, off, aim, within }

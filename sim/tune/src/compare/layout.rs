@@ -3,7 +3,7 @@
 
 use host::unit::{show_duration, show_duration_range};
 use kernel::study::column::format_significant;
-use report::glossary::checked_heading;
+use report::glossary::glossary_heading;
 use report::html::VerdictSeverity;
 use report::layout::{MISSED_CELL_TEXT, ReportDocument, SectionPart};
 use report::table::table_row;
@@ -37,9 +37,9 @@ impl PairedRuns {
         }
         let p50 = &self.compare_metrics()[0];
         if let Some([ran, waited]) =
-            self.run_and_wait_ms_per_write().filter(|_| p50.median_error < -p50.tolerance)
+            self.run_and_wait_ms_per_write().filter(|_| p50.median_difference < -p50.tolerance)
         {
-            let [off, ran, waited] = [-p50.median_error, ran, waited].map(format_significant);
+            let [off, ran, waited] = [-p50.median_difference, ran, waited].map(format_significant);
             parts.push(SectionPart::Text(format!(
                 "Simulated writes are {off} ms too fast. In simulation, the store uses no CPU \
                  time beyond what is included in fsyncs, round trips and thread wake-ups. Per \
@@ -76,8 +76,8 @@ impl PairedRuns {
                 format!("{name} {unit}"),
                 median_and_range(&metric.real),
                 median_and_range(&metric.simulated),
-                format!("{:.1}%", percent(metric.real_spread)),
-                format!("{:+.1}%", percent(metric.median_error)),
+                format!("{:.1}%", percent(metric.real_mean_abs_difference)),
+                format!("{:+.1}%", percent(metric.median_difference)),
                 format!("{:.1}%", percent(metric.tolerance)),
                 if metric.is_within_tolerance() { "within" } else { MISSED_CELL_TEXT }.to_string(),
             ]);
@@ -102,8 +102,8 @@ impl CompareResult {
         let tone = if missed == 0 { VerdictSeverity::Good } else { VerdictSeverity::Warn };
         layout.verdict =
             Some((tone, format!("{} of {total} metrics within tolerance", total - missed)));
-        let heartbeat = show_duration(self.timing.heartbeat);
-        let election = show_duration_range(self.timing.election_timeout);
+        let heartbeat = show_duration(self.raft_timing.heartbeat);
+        let election = show_duration_range(self.raft_timing.election_timeout);
         layout.add_intro(&format!(
             "{}, heartbeat {heartbeat}, election timeout {election}, over {}",
             self.load.describe(),
@@ -133,9 +133,9 @@ impl CompareResult {
                 table.change_from_baseline.syncs.is_zero(),
                 table.change_from_baseline.links.is_zero(),
             ) {
-                (true, true) => const { checked_heading("baseline") },
-                (false, _) => const { checked_heading("slower fsyncs") },
-                (_, false) => const { checked_heading("slower links") },
+                (true, true) => const { glossary_heading("baseline") },
+                (false, _) => const { glossary_heading("slower fsyncs") },
+                (_, false) => const { glossary_heading("slower links") },
             };
             layout.add_section(heading, table.report_parts());
         }
@@ -156,7 +156,7 @@ impl CompareResult {
                 .to_string()
         });
         layout.add_section(
-            const { checked_heading("method") },
+            const { glossary_heading("method") },
             [method].into_iter().chain(profile_caveat).map(SectionPart::Text),
         );
         layout

@@ -23,7 +23,7 @@ pub struct CompareResult {
     /// The load, with the write rate that the clients were actually set to.
     pub(super) load: ClusterLoad,
     /// The members' heartbeat interval and election timeout.
-    pub(super) timing: RaftTiming,
+    pub(super) raft_timing: RaftTiming,
     pub(super) link_mode: LinkMode,
     /// The profile that the predictions are based on.
     pub(super) profile: ProfileConstants,
@@ -67,16 +67,16 @@ pub struct MetricComparison {
     pub real: Vec<f64>,
     pub simulated: Vec<f64>,
     /// The mean difference between two real runs.
-    pub real_spread: f64,
+    pub real_mean_abs_difference: f64,
     /// The simulated median minus the real median.
-    pub median_error: f64,
-    /// The largest acceptable absolute `median_error`.
+    pub median_difference: f64,
+    /// The largest acceptable absolute `median_difference`.
     pub tolerance: f64,
 }
 
 impl MetricComparison {
     pub fn is_within_tolerance(&self) -> bool {
-        self.median_error.abs() <= self.tolerance
+        self.median_difference.abs() <= self.tolerance
     }
 }
 
@@ -108,17 +108,18 @@ impl PairedRuns {
             let simulated = sorted_metric_values(&self.simulated, index);
             let total_difference: f64 =
                 real.iter().flat_map(|a| real.iter().map(move |b| (a - b).abs())).sum();
-            let real_spread = total_difference / (real.len() * (real.len() - 1)) as f64;
+            let real_mean_abs_difference =
+                total_difference / (real.len() * (real.len() - 1)) as f64;
             let tolerance = if self.change_from_baseline == AddedDelays::default() {
-                BASELINE_TOLERANCE_FACTOR * real_spread
+                BASELINE_TOLERANCE_FACTOR * real_mean_abs_difference
             } else {
                 CHANGE_TOLERANCE_FRACTION * median(&real)
             };
             MetricComparison {
-                median_error: median(&simulated) - median(&real),
+                median_difference: median(&simulated) - median(&real),
                 real,
                 simulated,
-                real_spread,
+                real_mean_abs_difference,
                 tolerance,
             }
         })

@@ -37,7 +37,7 @@ use crate::machine::shape::{P50, P99};
 use crate::probe::samples::LatencySamples;
 use kernel::error::Error;
 use kernel::session::Session;
-use report::progress::with_periodic_updates;
+use report::progress::run_with_progress_updates;
 use report::terminal::print_stdout;
 
 /// The first argument of a real run's process.
@@ -63,7 +63,8 @@ impl RealRunArgs {
         let mut child = command.process_group(0).spawn().map_err(failed)?;
         let mut child_stdin = child.stdin.take();
         let watch = || drop(child_stdin.take_if(|_| stop()));
-        let output = with_periodic_updates(watch, || child.wait_with_output()).map_err(failed)?;
+        let output =
+            run_with_progress_updates(watch, || child.wait_with_output()).map_err(failed)?;
         serde_json::from_slice(&output.stdout).map_err(|_| {
             let stderr = String::from_utf8_lossy(&output.stderr).replace("error: ", "");
             failed(io::Error::other(format!("{} ({})", stderr.trim(), output.status)))

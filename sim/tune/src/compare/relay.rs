@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The maximum number of delayed reads that are buffered per direction.
-const MAX_BUFFERED_READS: usize = 4_096;
+const MAX_DELAYED_CHUNKS: usize = 4_096;
 
 /// Starts a proxy on `host` that forwards to `to` for the lifetime of the process. Returns the
 /// proxy's address.
@@ -42,7 +42,7 @@ fn proxy_connection(client: &TcpStream, to: &str, delay: Duration) -> io::Result
 }
 
 fn forward_with_delay(mut from: &TcpStream, mut to: &TcpStream, delay: Duration) {
-    let (sender, delayed) = sync_channel::<(Instant, Vec<u8>)>(MAX_BUFFERED_READS);
+    let (sender, delayed) = sync_channel::<(Instant, Vec<u8>)>(MAX_DELAYED_CHUNKS);
     thread::scope(|scope| {
         scope.spawn(move || {
             for (due, bytes) in delayed {

@@ -34,7 +34,7 @@ const MAX_PROBE_WRITE_BYTES: Size = Size(320_000_000);
 pub struct RealVsSimComparison<'a> {
     session: &'a Session,
     config: CompareConfig,
-    timing: RaftTiming,
+    raft_timing: RaftTiming,
     profile: ProfileConstants,
     link_mode: LinkMode,
     log_dir: PathBuf,
@@ -47,8 +47,8 @@ impl<'a> RealVsSimComparison<'a> {
         config: CompareConfig,
     ) -> Result<RealVsSimComparison<'a>, Error> {
         require_store_node(session)?;
-        let timing = (config.system.to_store_timing)(
-            config.system.parse_current_timing(&config.current_settings)?,
+        let raft_timing = (config.system.to_store_timing)(
+            config.system.parse_current_timing(&config.current_member_settings)?,
         );
         let machine = MachineSpec { profile: config.profile.clone(), ..MachineSpec::default() }
             .load_constants(session)?;
@@ -57,7 +57,14 @@ impl<'a> RealVsSimComparison<'a> {
         if config.log_dir.is_none() {
             std::fs::create_dir_all(&log_dir).map_err(|why| Error::io(&log_dir, &why))?;
         }
-        Ok(RealVsSimComparison { session, config, timing, profile: machine, link_mode, log_dir })
+        Ok(RealVsSimComparison {
+            session,
+            config,
+            raft_timing,
+            profile: machine,
+            link_mode,
+            log_dir,
+        })
     }
 
     /// The directory in which the members' logs are written.
@@ -71,21 +78,21 @@ impl<'a> RealVsSimComparison<'a> {
         let RealVsSimComparison {
             session,
             config,
-            timing,
+            raft_timing,
             profile: mut machine,
             link_mode,
             log_dir,
         } = self;
-        let script = RunSchedule {
+        let schedule = RunSchedule {
             steady: config.steady_duration,
-            election: timing.election_timeout.max,
+            election: raft_timing.election_timeout.max,
             kills: config.leader_kills_per_run,
         };
         let load = config.load;
         let logs = load.member_count
             * load.writes_per_sec
             * load.value_size.0
-            * (script.load_duration().as_secs() + 1);
+            * (schedule.load_duration().as_secs() + 1);
         let scratch = ScratchDir::create_in(
             &log_dir,
             Size(MAX_PROBE_WRITE_BYTES.0 + logs),
@@ -98,14 +105,14 @@ impl<'a> RealVsSimComparison<'a> {
         let clients = load.client_pacing(&slowest.hardware);
         write_atomically(
             &scratch.path.join(SCENARIO_FILE),
-            &script.scenario_toml(&load, clients, config.system, timing),
+            &schedule.scenario_toml(&load, clients, config.system, raft_timing),
         )?;
         let mut paired_runs = Vec::new();
         let result = ComparisonRunner {
             session,
             config: &config,
             scratch,
-            script,
+            schedule,
             link_mode,
             should_stop: stop,
         }
@@ -114,7 +121,7 @@ impl<'a> RealVsSimComparison<'a> {
             result?;
         }
         let load = ClusterLoad { writes_per_sec: clients.total_writes_per_sec, ..load };
-        Ok(CompareResult { config, load, timing, link_mode, profile: machine, paired_runs })
+        Ok(CompareResult { config, load, raft_timing, link_mode, profile: machine, paired_runs })
     }
 }
 
@@ -123,7 +130,7 @@ struct ComparisonRunner<'a> {
     session: &'a Session,
     config: &'a CompareConfig,
     scratch: ScratchDir,
-    script: RunSchedule,
+    schedule: RunSchedule,
     link_mode: LinkMode,
     should_stop: ShouldStopFn<'a>,
 }
@@ -143,7 +150,8 @@ impl ComparisonRunner<'_> {
         ];
         changes.retain(|change| *change != baseline);
         let runs = (1 + changes.len() as u64) * config.runs_per_configuration;
-        let secs_per_run = (self.script.boot_time() + self.script.load_duration()).as_secs() + 1;
+        let secs_per_run =
+            (self.schedule.boot_time() + self.schedule.load_duration()).as_secs() + 1;
         self.session.emit_diagnostic(&format!(
             "{runs} real runs of {secs_per_run} s each, about {} min in total\n",
             (runs * secs_per_run).div_ceil(60)
@@ -210,7 +218,7 @@ impl ComparisonRunner<'_> {
 
     fn run_one_real(&self, change: AddedDelays, run: u64) -> Result<RunMetrics, Error> {
         self.check_interrupt()?;
-        let spec = RealRunArgs { script: self.script, change, between: self.link_mode };
+        let spec = RealRunArgs { script: self.schedule, change, between: self.link_mode };
         let metrics = spec.run_in_child(&self.scratch.path, self.should_stop)?;
         self.session.emit_diagnostic(&format!(
             "{}: real run {} of {}: {}\n",
@@ -226,7 +234,7 @@ impl ComparisonRunner<'_> {
         self.write_profile(machine)?;
         let run_seed = |seed| {
             self.check_interrupt()
-                .and_then(|()| self.script.simulate(self.session, &self.scratch.path, seed))
+                .and_then(|()| self.schedule.simulate(self.session, &self.scratch.path, seed))
         };
         (0..self.config.runs_per_configuration).map(run_seed).collect()
     }

@@ -26,7 +26,7 @@ pub struct ProfileConstant {
     pub description: String,
     /// The source of the value.
     pub origin: String,
-    fitted_on: Vec<String>,
+    fitted_on_rows: Vec<String>,
 }
 
 /// The constants of a profile.
@@ -82,7 +82,7 @@ impl ProfileConstants {
             value: text(format!("profile.{name}.value")),
             description: text(format!("profile.{name}.about")),
             origin: text(format!("profile.{name}.origin")),
-            fitted_on: match doc.get(&format!("profile.{name}.fitted_on")).map(|i| &i.value) {
+            fitted_on_rows: match doc.get(&format!("profile.{name}.fitted_on")).map(|i| &i.value) {
                 Some(RawValue::Many(rows)) => rows.clone(),
                 _ => Vec::new(),
             },
@@ -109,7 +109,7 @@ impl ProfileConstants {
             value: value.to_string(),
             description: about.to_string(),
             origin: origin.to_string(),
-            fitted_on: Vec::new(),
+            fitted_on_rows: Vec::new(),
         };
         match self.all.iter_mut().find(|c| c.name == name) {
             Some(old) => *old = new,
@@ -140,8 +140,9 @@ impl ProfileConstants {
     /// Returns the text of the profile file, with `header` as a leading comment.
     pub fn to_toml(&self, header: &str) -> String {
         let mut out: String = header.lines().map(|line| format!("# {line}\n")).collect();
-        for ProfileConstant { name, value, description, origin, fitted_on } in &self.all {
-            let rows: Vec<String> = fitted_on.iter().map(|row| quote_toml_string(row)).collect();
+        for ProfileConstant { name, value, description, origin, fitted_on_rows } in &self.all {
+            let rows: Vec<String> =
+                fitted_on_rows.iter().map(|row| quote_toml_string(row)).collect();
             out += &format!(
                 "\n[{name}]\nvalue = {}\nabout = {}\norigin = {}\nfitted_on = [{}]\n",
                 quote_toml_string(value),

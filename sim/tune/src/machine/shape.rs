@@ -123,7 +123,7 @@ impl KnownQuantiles {
 
     /// Adds a median to these round-trip times if they have none. It is derived from the base's
     /// one-way latency.
-    pub fn with_median(mut self, one_way: &Quantiles) -> KnownQuantiles {
+    pub fn with_derived_median(mut self, one_way: &Quantiles) -> KnownQuantiles {
         let median = self
             .fill_missing_from(&one_way.map(|ns| 2 * ns), TailExtrapolation::KeepDifferences)
             .at_ppm(u64::from(P50));
@@ -156,7 +156,7 @@ impl KnownQuantiles {
         }
         let known = KnownQuantiles(all.clone());
         for p in STANDARD_QUANTILES {
-            all.entry(p).or_insert_with(|| known.estimate(p, base, tail));
+            all.entry(p).or_insert_with(|| known.estimate_quantile(p, base, tail));
         }
         KnownQuantiles(all).to_quantiles()
     }
@@ -179,7 +179,7 @@ impl KnownQuantiles {
     }
 
     /// Estimates an unknown quantile by interpolation or extrapolation.
-    fn estimate(&self, p: u32, base: &Quantiles, tail: TailExtrapolation) -> u64 {
+    fn estimate_quantile(&self, p: u32, base: &Quantiles, tail: TailExtrapolation) -> u64 {
         let below = self.0.range(..p).next_back().map(|(p, ns)| (*p, *ns));
         let above = self.0.range(p..).next().map(|(p, ns)| (*p, *ns));
         match (below, above) {
@@ -298,7 +298,7 @@ mod tests {
         let ms = |text, p| {
             let trip = KnownQuantiles::parse(text, ANY_LATENCY_RANGE)
                 .unwrap()
-                .with_median(&base_quantiles());
+                .with_derived_median(&base_quantiles());
             round_trip_ns(
                 &trip
                     .to_one_way()

@@ -111,7 +111,7 @@ impl MachineSpec {
         if let Some(text) = &self.rtt {
             let trip = self
                 .parse_latency_flag("--rtt", text, |p| round_trip_time(base, p))?
-                .with_median(&base.link_latency);
+                .with_derived_median(&base.link_latency);
             let all = trip
                 .to_one_way()
                 .fill_missing_from(&base.link_latency, TailExtrapolation::KeepDifferences);
@@ -143,7 +143,7 @@ impl MachineSpec {
 
 /// Returns the kinds of work that have a CPU cost in the scenario's profile.
 fn work_kinds_with_cpu_cost(scenario: &Scenario) -> BTreeSet<&str> {
-    scenario.profile.constants.iter().filter_map(|constant| constant.price_of()).collect()
+    scenario.profile.constants.iter().filter_map(|constant| constant.work_kind()).collect()
 }
 
 #[cfg(test)]

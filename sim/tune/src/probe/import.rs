@@ -210,14 +210,14 @@ mod tests {
 
     use super::*;
 
-    fn complete_quantiles(known: &KnownQuantiles) -> Quantiles {
+    fn fill_missing_quantiles(known: &KnownQuantiles) -> Quantiles {
         known
             .fill_missing_from(&parse_quantiles("1ms..2ms").unwrap(), TailExtrapolation::KeepRatios)
     }
 
     /// Returns the minimum, median and maximum in microseconds.
     fn min_median_max_us(parsed: ParsedQuantiles) -> [u64; 3] {
-        let all = complete_quantiles(&parsed.unwrap().0);
+        let all = fill_missing_quantiles(&parsed.unwrap().0);
         [0, 500_000, 1_000_000].map(|p| all.at_ppm(p) / 1_000)
     }
 
@@ -334,8 +334,8 @@ mod tests {
         ) {
             let jobs = json!({"jobs": [fio_job_json(figures[0], figures[1], figures[2])]}).to_string();
             for (known, _) in [parse_ping(&text), parse_fio(&text), parse_fio(&jobs)].into_iter().flatten() {
-                let one_way = complete_quantiles(&known.clone().with_median(&complete_quantiles(&known)).to_one_way());
-                prop_assert!(one_way.at_ppm(1_000_000) <= complete_quantiles(&known).at_ppm(1_000_000));
+                let one_way = fill_missing_quantiles(&known.clone().with_derived_median(&fill_missing_quantiles(&known)).to_one_way());
+                prop_assert!(one_way.at_ppm(1_000_000) <= fill_missing_quantiles(&known).at_ppm(1_000_000));
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::run::HardwareProbe;
+use super::run::ProbeResult;
 use super::samples::LatencySamples;
 use crate::machine::shape::{P50, P99, P100, P999};
 
@@ -34,14 +34,14 @@ struct ConstantJson<'a> {
     origin: &'a str,
 }
 
-impl HardwareProbe {
+impl ProbeResult {
     /// Formats the result as one line of JSON.
     pub fn to_json(&self) -> String {
         let measured = self
             .measurements
             .sorted_samples()
             .into_iter()
-            .map(|(kind, samples)| (kind.json_key(), summarise_samples(&samples)));
+            .map(|(kind, samples)| (kind.json_key(), sample_summary_json(&samples)));
         let constants = self.changed_constants().into_iter();
         let constants = constants
             .map(|c| (c.name.as_str(), ConstantJson { value: &c.value, origin: &c.origin }));
@@ -54,7 +54,7 @@ impl HardwareProbe {
     }
 }
 
-fn summarise_samples(samples: &LatencySamples) -> SampleSummaryJson {
+fn sample_summary_json(samples: &LatencySamples) -> SampleSummaryJson {
     let ms = |ns: u64| ns as f64 / 1e6;
     let [p50, p99, p999, max] = [P50, P99, P999, P100].map(|p| ms(samples.quantile(p)));
     let p99_ci = samples.confidence_interval(P99).map(|bounds| bounds.map(ms));

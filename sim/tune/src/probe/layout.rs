@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use host::text::shell_quote;
 use host::unit::nanos;
-use report::glossary::checked_heading;
+use report::glossary::glossary_heading;
 use report::layout::{ReportDocument, SectionPart};
 use report::table::table_row;
 use report::text::format_thousands;
 
-use super::run::HardwareProbe;
+use super::run::ProbeResult;
 use super::samples::LatencySamples;
 use super::survey::SampleKind;
 use crate::machine::constants::ProfileConstant;
@@ -25,7 +25,7 @@ const ADVISED_FSYNC_P99_MAX: Duration = Duration::from_millis(10);
 /// timeout.
 const STALL_REPORT_THRESHOLD: Duration = Duration::from_millis(50);
 
-impl HardwareProbe {
+impl ProbeResult {
     /// Lays out the result for the terminal or an HTML report. `file` is where the profile was
     /// written.
     pub fn report_layout(&self, program: &str, file: Option<&Path>) -> ReportDocument {
@@ -42,15 +42,15 @@ impl HardwareProbe {
             );
         }
         layout.add_section(
-            const { checked_heading("measured") },
+            const { glossary_heading("measured") },
             (rows.len() > 1).then_some(SectionPart::Table(rows, 1)),
         );
         layout.add_section(
-            const { checked_heading("confidence") },
+            const { glossary_heading("confidence") },
             self.confidence_notes().into_iter().map(SectionPart::Text),
         );
         layout.add_section(
-            const { checked_heading("findings") },
+            const { glossary_heading("findings") },
             self.findings().into_iter().map(SectionPart::Text),
         );
         let new = self.changed_constants();
@@ -64,10 +64,10 @@ impl HardwareProbe {
         };
         let mut parts = vec![SectionPart::Text(format!(
             "New constants: {list}. All others come from {}.",
-            self.config.machine.profile_name()
+            self.config.machine_spec.profile_name()
         ))];
         let lacks = |name: &str| {
-            self.config.machine.profile.is_none() && new.iter().all(|c| c.name != name)
+            self.config.machine_spec.profile.is_none() && new.iter().all(|c| c.name != name)
         };
         for (name, what, how) in [
             ("link_latency", "link latency", "--peer, --ping or --rtt"),
@@ -85,7 +85,7 @@ impl HardwareProbe {
                 shell_quote(&path.to_string_lossy())
             )));
         }
-        layout.add_section(const { checked_heading("profile") }, parts);
+        layout.add_section(const { glossary_heading("profile") }, parts);
         layout
     }
 

@@ -20,7 +20,7 @@ use crate::machine::{MachineSpec, describe_latencies};
 #[derive(Clone, Debug)]
 pub struct ProbeConfig {
     /// The base profile, and overrides for its latencies.
-    pub machine: MachineSpec,
+    pub machine_spec: MachineSpec,
     /// A file with the JSON output of `fio`.
     pub fio_output_file: Option<PathBuf>,
     /// A file with the output of `ping`.
@@ -40,7 +40,7 @@ pub struct ProbeConfig {
 }
 
 /// A profile, and the measurements that it is based on.
-pub struct HardwareProbe {
+pub struct ProbeResult {
     pub(super) config: ProbeConfig,
     pub(super) measurements: HostMeasurements,
     pub(super) constants: ProfileConstants,
@@ -50,19 +50,19 @@ pub struct HardwareProbe {
     pub(super) notes: Vec<String>,
 }
 
-impl HardwareProbe {
+impl ProbeResult {
     /// Builds a profile from the inputs in `config` that need no measurement.
-    pub fn new(session: &Session, config: ProbeConfig) -> Result<HardwareProbe, Error> {
-        let base_profile = ProfileConstants::load(session, config.machine.profile_name())?;
-        let mut constants = config.machine.load_constants(session)?;
-        let mut notes = Vec::from_iter(config.machine.tail_estimate_note());
+    pub fn new(session: &Session, config: ProbeConfig) -> Result<ProbeResult, Error> {
+        let base_profile = ProfileConstants::load(session, config.machine_spec.profile_name())?;
+        let mut constants = config.machine_spec.load_constants(session)?;
+        let mut notes = Vec::from_iter(config.machine_spec.tail_estimate_note());
         if let Some(path) = &config.fio_output_file {
             notes.push(import::import_fio(path, &mut constants)?);
         }
         if let Some(path) = &config.ping_output_file {
             notes.push(import::import_ping(path, &mut constants)?);
         }
-        Ok(HardwareProbe {
+        Ok(ProbeResult {
             config,
             measurements: HostMeasurements::default(),
             constants,

@@ -107,7 +107,7 @@ pub struct HostMeasurements {
 /// A group of measurement tasks. Like a node, each runs on its own `Machine`.
 struct MeasurementTasks<T> {
     /// Each running task's label for error messages, and the channel for its result.
-    pending: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
+    result_receivers: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
     machines: Vec<Machine>,
     /// Set on drop, to stop the tasks that block their thread.
     stopped: Arc<AtomicBool>,
@@ -115,7 +115,11 @@ struct MeasurementTasks<T> {
 
 impl<T: Send + 'static> MeasurementTasks<T> {
     fn new() -> MeasurementTasks<T> {
-        MeasurementTasks { pending: Vec::new(), machines: Vec::new(), stopped: Arc::default() }
+        MeasurementTasks {
+            result_receivers: Vec::new(),
+            machines: Vec::new(),
+            stopped: Arc::default(),
+        }
     }
 
     fn start<F>(
@@ -127,14 +131,15 @@ impl<T: Send + 'static> MeasurementTasks<T> {
     where
         F: Future<Output = io::Result<T>> + Send + 'static,
     {
-        let with_disk =
-            |dir: &Path| Machine::builder("probe", dir.join(self.pending.len().to_string()));
+        let with_disk = |dir: &Path| {
+            Machine::builder("probe", dir.join(self.result_receivers.len().to_string()))
+        };
         let machine = dir.map_or_else(|| Machine::diskless("probe"), with_disk).start();
         let machine = machine.map_err(|why| Error::io(Path::new(label), &why))?;
         let (done, result) = mpsc::channel();
         let task = task(machine.host());
         machine.host().thread("probe").spawn("probe", async move { drop(done.send(task.await)) });
-        self.pending.push((label.to_string(), result));
+        self.result_receivers.push((label.to_string(), result));
         self.machines.push(machine);
         Ok(())
     }
@@ -145,13 +150,13 @@ impl<T: Send + 'static> MeasurementTasks<T> {
         let started = Instant::now();
         let mut results = Vec::new();
         let mut progress = ProgressLine::new("measuring", time.as_secs());
-        while !self.pending.is_empty() && !stop() {
+        while !self.result_receivers.is_empty() && !stop() {
             std::thread::sleep(POLL_INTERVAL);
             progress.tick_elapsed();
-            for (label, result) in std::mem::take(&mut self.pending) {
+            for (label, result) in std::mem::take(&mut self.result_receivers) {
                 match result.try_recv() {
                     Err(TryRecvError::Empty) if started.elapsed() < time + OVERRUN_GRACE_PERIOD => {
-                        self.pending.push((label, result))
+                        self.result_receivers.push((label, result))
                     }
                     outcome => {
                         progress.clear();

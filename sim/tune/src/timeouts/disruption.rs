@@ -22,7 +22,7 @@ use crate::machine::{fsync_latency, round_trip_time};
 /// The length of a month in all estimates.
 pub const DAYS_PER_MONTH: f64 = 30.0;
 /// How many times each period occurs in a month.
-const PERIODS_PER_MONTH: [(&str, f64); 5] = [
+const MONTHLY_COUNT_BY_PERIOD: [(&str, f64); 5] = [
     ("hour", 24.0 * DAYS_PER_MONTH),
     ("day", DAYS_PER_MONTH),
     ("week", DAYS_PER_MONTH / 7.0),
@@ -126,7 +126,7 @@ impl Disruption {
 fn parse_monthly_frequency(word: &str) -> Option<f64> {
     let (count, period) = word.split_once('/')?;
     let count = count.parse::<f64>().ok().filter(|count| *count > 0.0 && *count <= 1e6)?;
-    Some(count * PERIODS_PER_MONTH.iter().find(|(name, _)| *name == period)?.1)
+    Some(count * MONTHLY_COUNT_BY_PERIOD.iter().find(|(name, _)| *name == period)?.1)
 }
 
 impl fmt::Display for Disruption {

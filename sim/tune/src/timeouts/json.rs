@@ -34,10 +34,10 @@ struct EvaluationJson<'a> {
     election_timeout: String,
     holds: bool,
     keeps_up: bool,
-    no_leader_ms: Option<SummaryJson>,
-    needless_per_month: SummaryJson,
+    no_leader_ms: Option<SummaryStatisticsJson>,
+    needless_per_month: SummaryStatisticsJson,
     needless_calm_per_month: f64,
-    write_p99_ms: Option<SummaryJson>,
+    write_p99_ms: Option<SummaryStatisticsJson>,
     /// The seeds that had a needless election, by scenario.
     lost: BTreeMap<String, &'a [u64]>,
     /// The command that reruns one of the seeds in `lost`.
@@ -45,7 +45,7 @@ struct EvaluationJson<'a> {
 }
 
 #[derive(Serialize)]
-struct SummaryJson {
+struct SummaryStatisticsJson {
     mean: f64,
     ci: [f64; 2],
     max: f64,
@@ -87,7 +87,7 @@ impl TuneResult {
             .chain(&system.write_latency_caveat);
         kernel::json::to_json_line(&TuneJson {
             system: system.name,
-            seeds: format!("{:?}", round.seeds),
+            seeds: format!("{:?}", round.seed_range),
             provisional: self.is_provisional(),
             rate: self.target.client_pacing().total_writes_per_sec,
             recommended: round.best().map(to_json),
@@ -106,7 +106,7 @@ impl TuneResult {
     }
 
     fn evaluation_json<'a>(&self, evaluation: &'a TimingEvaluation) -> EvaluationJson<'a> {
-        let summary = |s: &SummaryStatistics| SummaryJson {
+        let summary = |s: &SummaryStatistics| SummaryStatisticsJson {
             mean: s.mean,
             ci: s.ci,
             max: s.max,
@@ -121,13 +121,13 @@ impl TuneResult {
             holds: evaluation.is_stable(),
             keeps_up: evaluation.sustains_write_rate,
             no_leader_ms: evaluation.no_leader_ms.as_ref().map(summary),
-            needless_per_month: summary(&evaluation.disruption_elections),
-            needless_calm_per_month: evaluation.fault_free_elections,
+            needless_per_month: summary(&evaluation.monthly_disruption_elections),
+            needless_calm_per_month: evaluation.monthly_fault_free_elections,
             write_p99_ms: evaluation.write_p99_ms.as_ref().map(summary),
             lost: lost
                 .map(|(test, result)| (test.scenario_name(), result.unstable_seeds.as_slice()))
                 .collect(),
-            again: self.counterexample(evaluation).map(|(_, again)| again),
+            again: self.failing_test_and_command(evaluation).map(|(_, again)| again),
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use kernel::study::column::format_significant;
 use report::chart::scatter::{PlotPoint, ScatterPlot};
-use report::glossary::checked_heading;
+use report::glossary::glossary_heading;
 use report::html::VerdictSeverity;
 use report::layout::{ReportDocument, SectionPart};
 use report::study::format_mean_with_interval;
@@ -12,7 +12,7 @@ use report::table::table_row;
 
 use super::case::TestCondition;
 use super::outcome::{MIN_RELIABLE_SEEDS, TuneResult};
-use super::search::{SearchRoundResult, recovery_ms};
+use super::search::{SearchRoundResult, recovery_ms_with_bounds};
 use super::trial::{ConditionResult, TimingEvaluation};
 use crate::machine::ClusterLoad;
 
@@ -39,17 +39,18 @@ impl TuneResult {
             writes_per_sec: target.client_pacing().total_writes_per_sec,
             ..target.load
         };
-        layout.add_intro(&format!("{}, --seeds {:?}", load.describe(), last_round.seeds));
-        layout.add_intro(&self.machine.describe(&target.host_profile.hardware));
-        self.machine.tail_estimate_note().inspect(|note| layout.add_intro(note));
-        layout.add_section(const { checked_heading("recommended") }, self.recommendation_section());
-        layout.add_section(const { checked_heading("trade-offs") }, self.trade_offs_section());
-        layout.add_section(const { checked_heading("disruptions") }, self.disruptions_section());
+        layout.add_intro(&format!("{}, --seeds {:?}", load.describe(), last_round.seed_range));
+        layout.add_intro(&self.machine_spec.describe(&target.host_profile.hardware));
+        self.machine_spec.tail_estimate_note().inspect(|note| layout.add_intro(note));
+        layout
+            .add_section(const { glossary_heading("recommended") }, self.recommendation_section());
+        layout.add_section(const { glossary_heading("trade-offs") }, self.trade_offs_section());
+        layout.add_section(const { glossary_heading("disruptions") }, self.disruptions_section());
         let marks =
             "> recommended, t current, o stable, x unstable, * unstable but on the Pareto front"
                 .to_string();
         layout.add_section(
-            const { checked_heading("Pareto front") },
+            const { glossary_heading("Pareto front") },
             [SectionPart::Scatter(self.trade_off_plot()), SectionPart::Legend(marks)],
         );
         let variants = last_round
@@ -63,16 +64,16 @@ impl TuneResult {
             variants.iter_mut().for_each(|row| drop(row.pop()));
         }
         let variants = last_round.best().map(|_| SectionPart::Table(variants, 1));
-        layout.add_section(const { checked_heading("what would change it") }, variants);
-        layout.add_section(const { checked_heading("advice") }, self.vendor_advice_section());
+        layout.add_section(const { glossary_heading("what would change it") }, variants);
+        layout.add_section(const { glossary_heading("advice") }, self.vendor_advice_section());
         layout.add_section(
-            const { checked_heading("model differences") },
+            const { glossary_heading("model differences") },
             target.system.fidelity_notes.iter().map(|text| SectionPart::Text((*text).to_string())),
         );
         let all = last_round
             .evaluations
             .iter()
-            .map(|evaluation| (self.plot_markers(evaluation), Some(evaluation)));
+            .map(|evaluation| (self.plot_marker_chars(evaluation), Some(evaluation)));
         let marks = "> recommended, t current, * on the Pareto front, x unstable. To reproduce this \
              report:";
         let cells = [
@@ -81,7 +82,7 @@ impl TuneResult {
             SectionPart::Code(format!("{} {arguments}", self.program_name)),
         ];
         layout.add_section(
-            const { checked_heading("cells") },
+            const { glossary_heading("cells") },
             cells.map(SectionPart::into_html_only),
         );
         layout
@@ -157,7 +158,7 @@ impl TuneResult {
                 SectionPart::Code(command),
             ]
         };
-        self.counterexample(evaluation).map_or(Vec::new(), note)
+        self.failing_test_and_command(evaluation).map_or(Vec::new(), note)
     }
 
     /// Builds a table of settings and their metrics. Metrics that are not estimated for this system
@@ -194,10 +195,10 @@ impl TuneResult {
                 Some(few) if few.seeds < MIN_RUNS_FOR_INTERVAL => format_approximate(few.mean),
                 many => format_mean_with_interval(many.as_ref(), 1.0),
             };
-            let needless = if evaluation.fault_free_elections > 0.0 {
+            let needless = if evaluation.monthly_fault_free_elections > 0.0 {
                 format_approximate(evaluation.total_monthly_elections()[0])
             } else {
-                format_mean_with_interval(Some(&evaluation.disruption_elections), 1.0)
+                format_mean_with_interval(Some(&evaluation.monthly_disruption_elections), 1.0)
             };
             let metrics = [
                 format_mean_with_interval(evaluation.no_leader_ms.as_ref(), 1e3),
@@ -296,7 +297,7 @@ impl TuneResult {
         vec![SectionPart::Table(rows, 2), SectionPart::Text(note.to_string())]
     }
 
-    fn plot_markers(&self, evaluation: &TimingEvaluation) -> String {
+    fn plot_marker_chars(&self, evaluation: &TimingEvaluation) -> String {
         let marks = [
             (self.last_round.best().is_some_and(|best| best.timing == evaluation.timing), '>'),
             (evaluation.timing == self.last_round.current_timing, 't'),
@@ -308,9 +309,9 @@ impl TuneResult {
 
     fn trade_off_plot(&self) -> ScatterPlot {
         let spot = |evaluation: &TimingEvaluation| PlotPoint {
-            x_with_ci: recovery_ms(evaluation).map(|ms| ms / 1e3),
+            x_with_ci: recovery_ms_with_bounds(evaluation).map(|ms| ms / 1e3),
             y_with_ci: evaluation.total_monthly_elections(),
-            marks: self.plot_markers(evaluation),
+            marks: self.plot_marker_chars(evaluation),
             label: (self.target.system.format_settings)(evaluation.timing),
         };
         let x_label = if self.target.system.no_leader_caveat.is_none() {
@@ -351,7 +352,7 @@ impl TuneResult {
                 parts.push(SectionPart::Code(self.rerun_command(
                     &TestCondition::LeaderCrash,
                     advised.timing,
-                    self.last_round.seeds.start,
+                    self.last_round.seed_range.start,
                 )));
             }
             _ => parts.push(SectionPart::Text("That setting is stable.".to_string())),

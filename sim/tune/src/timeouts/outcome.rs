@@ -18,7 +18,7 @@ pub const MIN_RELIABLE_SEEDS: u64 = 60;
 
 /// The result of a search.
 pub struct TuneResult {
-    pub(super) machine: MachineSpec,
+    pub(super) machine_spec: MachineSpec,
     /// Whether the current settings are the system's defaults because none were given.
     pub(super) current_is_default: bool,
     pub(super) target: TuningTarget,
@@ -36,13 +36,16 @@ impl TuneResult {
     }
 
     pub(super) fn is_provisional(&self) -> bool {
-        self.last_round.seeds.end - self.last_round.seeds.start < MIN_RELIABLE_SEEDS
+        self.last_round.seed_range.end - self.last_round.seed_range.start < MIN_RELIABLE_SEEDS
     }
 
     /// Finds the test in which these settings had an election in the most seeds. Returns a phrase
     /// that names the test, and the command that reruns the first such seed. Returns `None` if the
     /// settings are stable.
-    pub(super) fn counterexample(&self, evaluation: &TimingEvaluation) -> Option<(String, String)> {
+    pub(super) fn failing_test_and_command(
+        &self,
+        evaluation: &TimingEvaluation,
+    ) -> Option<(String, String)> {
         let tests = self.target.test_conditions();
         let (test, result) = tests
             .iter()
@@ -78,7 +81,9 @@ impl TuneResult {
     /// had none in any seed.
     pub(super) fn undetected_elections_bound(&self) -> f64 {
         let fraction = 1.0
-            - 0.05f64.powf(1.0 / (self.last_round.seeds.end - self.last_round.seeds.start) as f64);
+            - 0.05f64.powf(
+                1.0 / (self.last_round.seed_range.end - self.last_round.seed_range.start) as f64,
+            );
         fraction
             * self
                 .target

@@ -11,7 +11,7 @@ use kernel::hash::short_hash;
 use kernel::parallel::ShouldStopFn;
 use kernel::result_store::lock_directory;
 use kernel::session::Session;
-use report::progress::{ProgressLine, with_periodic_updates};
+use report::progress::{ProgressLine, run_with_progress_updates};
 
 use super::case::TuningTarget;
 use super::disruption::Disruption;
@@ -29,7 +29,7 @@ const SEEDS_PER_ROUND: [u64; 4] = [8, 32, 64, 100];
 #[derive(Clone, Debug)]
 pub struct TuneConfig {
     /// The hardware of the hosts.
-    pub machine: MachineSpec,
+    pub machine_spec: MachineSpec,
     /// The cluster size and write load.
     pub load: ClusterLoad,
     /// The system whose settings are recommended.
@@ -41,7 +41,7 @@ pub struct TuneConfig {
     /// How long to refine the result. The first round always finishes.
     pub time_budget: Duration,
     /// If set, runs a single round with these seeds, and ignores `time_budget`.
-    pub seeds: Option<Range<u64>>,
+    pub seed_range: Option<Range<u64>>,
     /// The number of worker processes.
     pub jobs: usize,
     /// The parent directory, in which each distinct set of inputs gets a subdirectory. The default
@@ -64,7 +64,7 @@ impl<'a> TimeoutTuner<'a> {
     pub fn new(session: &'a Session, config: TuneConfig) -> Result<TimeoutTuner<'a>, Error> {
         require_store_node(session)?;
         let current_timing = config.system.parse_current_timing(&config.current_settings)?;
-        let host_profile = config.machine.load_constants(session)?;
+        let host_profile = config.machine_spec.load_constants(session)?;
         let target = TuningTarget {
             system: config.system,
             host_profile,
@@ -72,7 +72,7 @@ impl<'a> TimeoutTuner<'a> {
             user_disruptions: config.user_disruptions.clone(),
         };
         target.validate().map_err(Error::usage)?;
-        if config.seeds.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
+        if config.seed_range.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
             return Err(Error::usage("--seeds: at most 100,000 seeds are allowed"));
         }
         // The hash omits the current settings. They are only one more cell, so cached runs stay
@@ -91,15 +91,15 @@ impl<'a> TimeoutTuner<'a> {
         let TimeoutTuner { session, config, target: case, dir, .. } = self;
         session.emit_diagnostic(&format!(
             "{}\n",
-            config.machine.describe(&case.host_profile.hardware)
+            config.machine_spec.describe(&case.host_profile.hardware)
         ));
         Ok(self.run_rounds(stop)?.map(|result| TuneResult {
-            machine: config.machine.clone(),
+            machine_spec: config.machine_spec.clone(),
             current_is_default: config.current_settings.is_empty(),
             target: case.clone(),
             last_round: result,
             scenario_dir: dir.clone(),
-            program_name: session.registry.program(),
+            program_name: session.registry.launch_command(),
         }))
     }
 
@@ -107,7 +107,7 @@ impl<'a> TimeoutTuner<'a> {
     fn run_rounds(&self, stop: ShouldStopFn<'_>) -> Result<Option<SearchRoundResult>, Error> {
         let TimeoutTuner { session, config, target, .. } = self;
         let rounds = config
-            .seeds
+            .seed_range
             .clone()
             .map_or_else(|| SEEDS_PER_ROUND.map(|n| 0..n).to_vec(), |seeds| vec![seeds]);
         let start = Instant::now();
@@ -115,9 +115,9 @@ impl<'a> TimeoutTuner<'a> {
         let mut latest = None;
         let mut progress = ProgressLine::new(
             "tune",
-            if config.seeds.is_some() { 0 } else { config.time_budget.as_secs() },
+            if config.seed_range.is_some() { 0 } else { config.time_budget.as_secs() },
         );
-        for seeds in rounds {
+        for seed_range in rounds {
             let has_result = latest.is_some();
             let should_stop = || stop() || (has_result && start.elapsed() > config.time_budget);
             if should_stop() {
@@ -126,7 +126,7 @@ impl<'a> TimeoutTuner<'a> {
             let runner = TimingEvaluator {
                 session,
                 dir: self.dir.clone(),
-                seeds,
+                seed_range,
                 jobs: config.jobs,
                 should_stop: &|| stop_flag.load(Ordering::SeqCst),
             };
@@ -134,7 +134,7 @@ impl<'a> TimeoutTuner<'a> {
                 progress.tick_elapsed();
                 stop_flag.fetch_or(should_stop(), Ordering::SeqCst);
             };
-            let round = with_periodic_updates(watch, || {
+            let round = run_with_progress_updates(watch, || {
                 search::run_search_round(&runner, target, self.current_timing)
             });
             progress.clear();
@@ -160,5 +160,5 @@ fn format_round_summary(case: &TuningTarget, result: &SearchRoundResult) -> Stri
     let summary = result.best().map_or("no stable setting".to_string(), |best| {
         (case.system.format_settings)(best.timing).replace('\n', "  ")
     });
-    format!("seeds {:?}: {summary}", result.seeds)
+    format!("seeds {:?}: {summary}", result.seed_range)
 }

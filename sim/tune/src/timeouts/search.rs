@@ -16,12 +16,12 @@ use crate::machine::shape::P50;
 use crate::systems::{RaftTiming, VendorAdvice};
 
 /// How many timeouts to evaluate on each side of the first stable one.
-const NEIGHBOUR_TIMEOUTS: usize = 2;
+const NEIGHBOURS_PER_SIDE: usize = 2;
 
 /// The result of one round of the search.
 pub struct SearchRoundResult {
     /// The seeds that the round ran.
-    pub seeds: Range<u64>,
+    pub seed_range: Range<u64>,
     /// All settings that were evaluated, in ascending order of election timeout.
     pub evaluations: Vec<TimingEvaluation>,
     /// The user's current settings.
@@ -37,7 +37,8 @@ impl SearchRoundResult {
     /// estimated for the system, returns those with the shortest timeout.
     pub fn best(&self) -> Option<&TimingEvaluation> {
         let stable = self.evaluations.iter().filter(|evaluation| evaluation.is_stable());
-        stable.min_by(|a, b| recovery_ms(a)[0].total_cmp(&recovery_ms(b)[0]))
+        stable
+            .min_by(|a, b| recovery_ms_with_bounds(a)[0].total_cmp(&recovery_ms_with_bounds(b)[0]))
     }
 
     /// Returns the index of an evaluation of the best, current or advised settings that has not yet
@@ -48,10 +49,10 @@ impl SearchRoundResult {
             Some(self.current_timing),
             self.vendor_advice.shortest_timing,
         ];
-        let seed_count = (self.seeds.end - self.seeds.start) as usize;
+        let seed_count = (self.seed_range.end - self.seed_range.start) as usize;
         self.evaluations.iter().position(|evaluation| {
             named.contains(&Some(evaluation.timing))
-                && evaluation.disruption_elections.seeds < seed_count
+                && evaluation.monthly_disruption_elections.seeds < seed_count
         })
     }
 
@@ -68,7 +69,7 @@ impl SearchRoundResult {
     /// other settings are at least as good in both, and better in one.
     pub fn is_on_pareto_front(&self, evaluation: &TimingEvaluation) -> bool {
         let objectives = |evaluation: &TimingEvaluation| {
-            [recovery_ms(evaluation)[0], evaluation.total_monthly_elections()[0]]
+            [recovery_ms_with_bounds(evaluation)[0], evaluation.total_monthly_elections()[0]]
         };
         let own = objectives(evaluation);
         !self
@@ -81,7 +82,7 @@ impl SearchRoundResult {
 
 /// Returns the recovery time after a crash as `[mean, lower bound, upper bound]`. This is the time
 /// without a leader, or the election timeout if that time is not estimated.
-pub fn recovery_ms(evaluation: &TimingEvaluation) -> [f64; 3] {
+pub fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
     let timeout = [evaluation.timing.election_timeout.min.as_secs_f64() * 1e3; 3];
     evaluation.no_leader_ms.as_ref().map_or(timeout, |s| [s.mean, s.ci[0], s.ci[1]])
 }
@@ -106,8 +107,8 @@ pub fn run_search_round(
     let index = first
         .and_then(|first| by_timeout.iter().position(|group| group.contains(&first)))
         .unwrap_or(by_timeout.len());
-    let mut tried = by_timeout[index.saturating_sub(NEIGHBOUR_TIMEOUTS)
-        ..by_timeout.len().min(index + NEIGHBOUR_TIMEOUTS + 1)]
+    let mut tried = by_timeout[index.saturating_sub(NEIGHBOURS_PER_SIDE)
+        ..by_timeout.len().min(index + NEIGHBOURS_PER_SIDE + 1)]
         .concat();
     let vendor_advice = (case.system.vendor_advice)(machine);
     tried.extend([current_timing].into_iter().chain(vendor_advice.shortest_timing));
@@ -115,7 +116,7 @@ pub fn run_search_round(
     tried.dedup();
     let evaluations = runner.for_rough_estimate().evaluate(case, &tried)?;
     let mut result = SearchRoundResult {
-        seeds: runner.seeds.clone(),
+        seed_range: runner.seed_range.clone(),
         evaluations,
         current_timing,
         vendor_advice,

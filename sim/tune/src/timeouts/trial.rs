@@ -75,10 +75,10 @@ pub struct TimingEvaluation {
     /// The time without a leader after a crash, in milliseconds.
     pub no_leader_ms: Option<SummaryStatistics>,
     /// The needless elections per month that disruptions cause.
-    pub disruption_elections: SummaryStatistics,
+    pub monthly_disruption_elections: SummaryStatistics,
     /// The needless elections per month without faults. It is extrapolated from runs of a few
     /// seconds, so it is only an order of magnitude.
-    pub fault_free_elections: f64,
+    pub monthly_fault_free_elections: f64,
     /// The p99 write latency without faults, in milliseconds.
     pub write_p99_ms: Option<SummaryStatistics>,
     /// Whether the cluster sustained the requested write rate.
@@ -93,11 +93,11 @@ impl TimingEvaluation {
     /// interval reflects only the disruptions.
     pub fn total_monthly_elections(&self) -> [f64; 3] {
         [
-            self.disruption_elections.mean,
-            self.disruption_elections.ci[0],
-            self.disruption_elections.ci[1],
+            self.monthly_disruption_elections.mean,
+            self.monthly_disruption_elections.ci[0],
+            self.monthly_disruption_elections.ci[1],
         ]
-        .map(|n| n + self.fault_free_elections)
+        .map(|n| n + self.monthly_fault_free_elections)
     }
 
     /// Whether no seed of any test had a needless election.
@@ -114,7 +114,7 @@ pub struct TimingEvaluator<'a> {
     /// The directory for the case's files.
     pub dir: PathBuf,
     /// The seeds that each test runs.
-    pub seeds: Range<u64>,
+    pub seed_range: Range<u64>,
     /// The number of worker processes.
     pub jobs: usize,
     /// Returns true once no more runs should be started.
@@ -173,7 +173,9 @@ impl TimingEvaluator<'_> {
     /// Returns a runner with `1 / divisor` of the seeds, but at least four if there are that many.
     pub fn with_fewer_seeds(&self, divisor: u64) -> TimingEvaluator<'_> {
         TimingEvaluator {
-            seeds: self.first_seeds((self.seeds.end - self.seeds.start).div_ceil(divisor).max(4)),
+            seed_range: self.first_seeds_range(
+                (self.seed_range.end - self.seed_range.start).div_ceil(divisor).max(4),
+            ),
             ..self.clone()
         }
     }
@@ -184,17 +186,17 @@ impl TimingEvaluator<'_> {
     }
 
     /// Returns the first `count` seeds.
-    fn first_seeds(&self, count: u64) -> Range<u64> {
-        self.seeds.start..self.seeds.end.min(self.seeds.start.saturating_add(count))
+    fn first_seeds_range(&self, count: u64) -> Range<u64> {
+        self.seed_range.start..self.seed_range.end.min(self.seed_range.start.saturating_add(count))
     }
 
     /// Returns the seeds to run for `test`.
     fn seeds_of(&self, test: &TestCondition) -> Range<u64> {
         match test {
             TestCondition::NoFaults => {
-                self.first_seeds((self.seeds.end - self.seeds.start).div_ceil(8))
+                self.first_seeds_range((self.seed_range.end - self.seed_range.start).div_ceil(8))
             }
-            _ => self.seeds.clone(),
+            _ => self.seed_range.clone(),
         }
     }
 
@@ -233,7 +235,7 @@ impl TimingEvaluator<'_> {
         let runner = StudyRunner::new(self.session, config)?;
         let result = runner.run(self.should_stop, &mut |_| {})?.ok_or(RoundAbort::Stopped)?;
         if result.exit_code != exit::OK {
-            let program = self.session.registry.program();
+            let program = self.session.registry.launch_command();
             let file = host::text::shell_quote(&file.to_string_lossy());
             let text = format!("some runs failed; to see which, run: {program} study {file}");
             return Err(Error::new(result.exit_code, text).into());
@@ -250,7 +252,7 @@ impl TimingEvaluator<'_> {
         seeds: u64,
     ) -> Result<bool, RoundAbort> {
         let mut tests = case.test_conditions();
-        let runner = TimingEvaluator { seeds: self.first_seeds(seeds), ..self.clone() };
+        let runner = TimingEvaluator { seed_range: self.first_seeds_range(seeds), ..self.clone() };
         tests.retain(|test| !matches!(test, TestCondition::LeaderCrash));
         tests.sort_by_key(|test| {
             if let TestCondition::Disruption(_, one) = test { Some(one.duration) } else { None }
@@ -259,7 +261,7 @@ impl TimingEvaluator<'_> {
             let seeds = if matches!(test, TestCondition::NoFaults) {
                 runner.for_rough_estimate().seeds_of(test)
             } else {
-                runner.seeds.clone()
+                runner.seed_range.clone()
             };
             if !self.unstable_seeds(&self.run_study(case, test, &[timing], seeds)?[0]).is_empty() {
                 return Ok(false);
@@ -279,7 +281,7 @@ impl TimingEvaluator<'_> {
         };
         (0..cell.values[0].len())
             .filter(is_unstable)
-            .map(|index| self.seeds.start + index as u64)
+            .map(|index| self.seed_range.start + index as u64)
             .collect()
     }
 
@@ -318,9 +320,9 @@ impl TimingEvaluator<'_> {
                 timing: *timing,
                 no_leader_ms: SummaryStatistics::of(&outages.copied().collect::<Vec<_>>())
                     .filter(|_| case.system.no_leader_caveat.is_none()),
-                fault_free_elections: hourly * 24.0 * DAYS_PER_MONTH,
-                disruption_elections: monthly_elections(
-                    &self.seeds,
+                monthly_fault_free_elections: hourly * 24.0 * DAYS_PER_MONTH,
+                monthly_disruption_elections: monthly_elections(
+                    &self.seed_range,
                     &case.all_disruptions(),
                     &result[2..],
                 ),

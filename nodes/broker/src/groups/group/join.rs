@@ -151,7 +151,7 @@ impl ConsumerGroup {
     ) -> GroupEffects {
         let mut effects = GroupEffects::default();
         let Some(previous) = self.members.remove(old_id) else { return effects };
-        for waiter in [previous.join_waiter, previous.join_log_waiter, previous.sync_waiter] {
+        for waiter in [previous.join_waiter, previous.join_commit_waiter, previous.sync_waiter] {
             effects.respond(waiter, GroupResponse::Rejected(ResponseError::FencedInstanceId));
         }
         let id = metadata.id.clone();
@@ -177,7 +177,7 @@ impl ConsumerGroup {
             });
             // The member receives its new id once the entry is in the log.
             if let Some(member) = self.members.get_mut(&id) {
-                member.join_log_waiter = Some(ticket);
+                member.join_commit_waiter = Some(ticket);
             }
             return effects;
         }

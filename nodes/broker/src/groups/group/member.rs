@@ -20,7 +20,7 @@ pub(super) struct GroupMember {
     /// The JoinGroup request that waits for the next generation.
     pub(super) join_waiter: Option<RequestTicket>,
     /// The JoinGroup request that waits for its generation, or the member's new id, to be logged.
-    pub(super) join_log_waiter: Option<RequestTicket>,
+    pub(super) join_commit_waiter: Option<RequestTicket>,
     /// The SyncGroup request that waits for the member's assignment.
     pub(super) sync_waiter: Option<RequestTicket>,
     /// Whether the member has sent SyncGroup in this generation.
@@ -35,14 +35,16 @@ impl GroupMember {
             metadata,
             session_expires_at,
             join_waiter: None,
-            join_log_waiter: None,
+            join_commit_waiter: None,
             sync_waiter: None,
             has_sent_sync: false,
         }
     }
 
     pub(super) fn has_pending_request(&self) -> bool {
-        self.join_waiter.is_some() || self.join_log_waiter.is_some() || self.sync_waiter.is_some()
+        self.join_waiter.is_some()
+            || self.join_commit_waiter.is_some()
+            || self.sync_waiter.is_some()
     }
 
     pub(super) fn renew_session(&mut self, now: Mono) {

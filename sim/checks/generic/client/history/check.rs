@@ -25,7 +25,7 @@ pub(crate) struct HistoryCheck {
     required_level: HistoryLevel,
     model: Option<Model>,
     /// Whether the scenario has this check only as its node's default.
-    is_enabled_by_default: bool,
+    is_implicitly_enabled: bool,
     /// The host and key of the first read-back that a built-in client abandoned.
     first_failed_read_back: Option<(usize, String)>,
     pub(super) evidence: CheckEvidence,
@@ -37,7 +37,7 @@ impl HistoryCheck {
             history: ClientHistory::default(),
             required_level,
             model: None,
-            is_enabled_by_default: false,
+            is_implicitly_enabled: false,
             first_failed_read_back: None,
             evidence: CheckEvidence::default(),
         }
@@ -157,7 +157,7 @@ impl HistoryCheck {
         let observes = |f: &str| matches!(f, "cas" | "acquire");
         let has_observed =
             counts.reads > 0 || prepared.operations.iter().any(|op| observes(&op.request.f));
-        if self.is_enabled_by_default {
+        if self.is_implicitly_enabled {
             evidence
         } else if counts.writes_acknowledged == 0 {
             evidence.with_vacuity_reason("no write was acknowledged, so there was nothing to check")
@@ -233,7 +233,7 @@ impl Check for HistoryCheck {
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.model = parse_setting(Model::ALL, "model", settings.model_name.as_deref())?;
-        self.is_enabled_by_default = settings.uses_default_checks;
+        self.is_implicitly_enabled = settings.uses_default_checks;
         if let HistoryLevel::FromScenario(consistency) = &mut self.required_level {
             *consistency =
                 parse_setting(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
@@ -267,7 +267,7 @@ impl Check for HistoryCheck {
         let stalled =
             view.phase_times().load_ended.and_then(|ended| self.history.stalled_since(ended));
         if let Some(since) =
-            stalled.filter(|_| !view.faults_had_effect() && !self.is_enabled_by_default)
+            stalled.filter(|_| !view.faults_had_effect() && !self.is_implicitly_enabled)
         {
             return evidence.with_vacuity_reason(format!(
                 "no operation succeeded from {} to the end of the load, though no fault was injected; did \

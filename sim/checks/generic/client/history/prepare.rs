@@ -227,7 +227,7 @@ impl ClientHistory {
             entry.index = Some(position);
             entry.time_ns = Some(instant.at_ns);
             entry.is_final = self.client_runs[operation.client_run_index].is_read_back_phase;
-            if let Some(chain) = operation.ordering_chain().filter(|_| !is_completion) {
+            if let Some(chain) = operation.ordering_chain_key().filter(|_| !is_completion) {
                 entry.after_index = chain_ends.get(&chain).copied();
                 if operation.outcome == JepsenEventType::Ok {
                     chain_ends.insert(chain, position);

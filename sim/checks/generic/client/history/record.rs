@@ -47,14 +47,14 @@ impl RecordedOperation {
         let Some(completed) = self.completed.filter(|_| self.outcome == JepsenEventType::Ok) else {
             return false;
         };
-        let same_chain =
-            self.ordering_chain().is_some() && self.ordering_chain() == later.ordering_chain();
+        let same_chain = self.ordering_chain_key().is_some()
+            && self.ordering_chain_key() == later.ordering_chain_key();
         completed < later.invoked || (same_chain && Some(completed) < later.completed)
     }
 
     /// Returns the chain of a backdated operation: (run, process, key). The operations of one chain
     /// took effect in the order in which they were printed.
-    pub(super) fn ordering_chain(&self) -> Option<(usize, &str, &Option<Datum>)> {
+    pub(super) fn ordering_chain_key(&self) -> Option<(usize, &str, &Option<Datum>)> {
         self.is_invoke_backdated
             .then(|| (self.client_run_index, self.request.process.as_str(), &self.request.key))
     }

@@ -50,11 +50,11 @@ pub(super) type LargeFramePermit = OwnedSemaphorePermit;
 /// Limits on the total buffered bytes of incomplete frames.
 pub(super) struct BufferLimits {
     /// The limit for connections that have not yet sent a complete frame.
-    pub(super) unverified_conn_bytes: u64,
+    pub(super) total_unverified_bytes: u64,
     /// The limit for connections that have sent a complete frame.
-    pub(super) verified_conn_bytes: u64,
+    pub(super) total_verified_bytes: u64,
     /// The limit for large frames that hold a permit, or `None` if they need no permit.
-    pub(super) large_frame_bytes: Option<u64>,
+    pub(super) total_large_frame_bytes: Option<u64>,
 }
 
 struct LimiterUsage {
@@ -84,7 +84,7 @@ impl<C: Evictable> ConnLimiter<C> {
         let verified_bytes = AtomicU64::new(0);
         let conn_count = AtomicUsize::new(0);
         let large_frame_permits = buffer_limits
-            .large_frame_bytes
+            .total_large_frame_bytes
             .map(|bytes| Arc::new(Semaphore::new(permits_for_bytes(bytes) as usize)));
         ConnLimiter {
             usage: Arc::new(LimiterUsage {
@@ -169,7 +169,7 @@ impl ConnSlot {
     /// Accounts for more bytes of an incomplete frame. Returns false if that exceeds the limit.
     pub(super) fn charge_buffered_bytes(&self, bytes: usize) -> bool {
         let bytes = bytes as u64;
-        let (sum, limit) = self.shared_budget();
+        let (sum, limit) = self.shared_usage_and_limit();
         let conn_bytes = bytes + self.buffered_bytes.fetch_add(bytes, Ordering::Relaxed);
         let sum = bytes + sum.fetch_add(bytes, Ordering::Relaxed);
         sum <= limit
@@ -194,16 +194,16 @@ impl ConnSlot {
 
     /// Returns the shared byte counter and the limit for this connection's class (verified or
     /// unverified).
-    fn shared_budget(&self) -> (&AtomicU64, u64) {
+    fn shared_usage_and_limit(&self) -> (&AtomicU64, u64) {
         let LimiterUsage { buffer_limits, unverified_bytes, verified_bytes, .. } = &*self.usage;
         match self.is_unverified.load(Ordering::Relaxed) {
-            true => (unverified_bytes, buffer_limits.unverified_conn_bytes),
-            false => (verified_bytes, buffer_limits.verified_conn_bytes),
+            true => (unverified_bytes, buffer_limits.total_unverified_bytes),
+            false => (verified_bytes, buffer_limits.total_verified_bytes),
         }
     }
 
     fn release_buffered_bytes(&self) {
-        self.shared_budget()
+        self.shared_usage_and_limit()
             .0
             .fetch_sub(self.buffered_bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }
@@ -251,9 +251,9 @@ mod tests {
         let limiter = ConnLimiter::new(
             3,
             BufferLimits {
-                unverified_conn_bytes: 100,
-                verified_conn_bytes: 100,
-                large_frame_bytes: None,
+                total_unverified_bytes: 100,
+                total_verified_bytes: 100,
+                total_large_frame_bytes: None,
             },
         );
         let conns: Vec<_> = (0..3).map(|_| admit_test_conn(&limiter).unwrap()).collect();
@@ -277,9 +277,9 @@ mod tests {
         let limiter = ConnLimiter::new(
             9,
             BufferLimits {
-                unverified_conn_bytes: 100,
-                verified_conn_bytes: 2_000_000,
-                large_frame_bytes: None,
+                total_unverified_bytes: 100,
+                total_verified_bytes: 2_000_000,
+                total_large_frame_bytes: None,
             },
         );
         let a = admit_test_conn(&limiter).unwrap();
@@ -302,9 +302,9 @@ mod tests {
         let limiter = ConnLimiter::new(
             9,
             BufferLimits {
-                unverified_conn_bytes: 0,
-                verified_conn_bytes: 200_000,
-                large_frame_bytes: None,
+                total_unverified_bytes: 0,
+                total_verified_bytes: 200_000,
+                total_large_frame_bytes: None,
             },
         );
         let a = admit_test_conn(&limiter).unwrap();
@@ -325,9 +325,9 @@ mod tests {
         let limiter: ConnLimiter<TestConn> = ConnLimiter::new(
             0,
             BufferLimits {
-                unverified_conn_bytes: 0,
-                verified_conn_bytes: 0,
-                large_frame_bytes: None,
+                total_unverified_bytes: 0,
+                total_verified_bytes: 0,
+                total_large_frame_bytes: None,
             },
         );
         let logged: Vec<u64> = (0..1000).filter_map(|_| limiter.count_rejection()).collect();

@@ -90,7 +90,7 @@ impl Inbox {
     }
 
     /// If a frame has started, returns a guard that counts waiting time until it is dropped.
-    pub(super) fn start_wait_timer(&mut self) -> Option<WaitTimer<'_>> {
+    pub(super) fn start_frame_wait_timer(&mut self) -> Option<WaitTimer<'_>> {
         let begun = !self.buffer.is_empty();
         begun.then(|| WaitTimer {
             total_wait: &mut self.frame_wait_time,

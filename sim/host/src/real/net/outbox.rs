@@ -17,7 +17,7 @@ use crate::backend::OpOutput;
 
 /// The overhead that each frame counts against the window, roughly the memory used by the shortest
 /// frame.
-const FRAME_OVERHEAD: u64 = 256;
+const FRAME_WINDOW_OVERHEAD: u64 = 256;
 /// The maximum number of slices per vectored write.
 const MAX_SLICES_PER_WRITE: usize = 128;
 
@@ -34,7 +34,7 @@ pub(super) struct Outbox {
     pub(super) queued_bytes: u64,
     pub(super) blocked_sends: VecDeque<BlockedSend>,
     pub(super) half_closed: bool,
-    pub(super) reader_closed: bool,
+    pub(super) local_reader_closed: bool,
     pub(super) error_kind: Option<io::ErrorKind>,
 }
 
@@ -106,7 +106,7 @@ impl Outbox {
 }
 
 fn window_cost(frame: &Chunks) -> u64 {
-    frame.len() + FRAME_OVERHEAD
+    frame.len() + FRAME_WINDOW_OVERHEAD
 }
 
 /// The writer task's next action.

@@ -59,12 +59,8 @@ pub(super) fn check_list_append(
     views: &[OpView<'_>],
     outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
-    let mut lists = ListAppendChecker {
-        views,
-        level: txn::consistency_level(case),
-        edges: Vec::new(),
-        outcome,
-    };
+    let mut lists =
+        ListAppendChecker { views, level: txn::level_to_check(case), edges: Vec::new(), outcome };
     let mut keys: BTreeMap<&Datum, ListAccesses<'_>> = BTreeMap::new();
     for (by, view) in views.iter().enumerate() {
         let mut steps = txn::parse_micro_ops(view, &["append"])?;

@@ -18,7 +18,7 @@ use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory,
 
 /// The durability check of one object. Operations are named by their position in `views`.
 struct DurabilityChecker<'a> {
-    case: &'a ResolvedHistory<'a>,
+    history: &'a ResolvedHistory<'a>,
     views: &'a [OpView<'a>],
     precedence: PrecedenceIndex,
     outcome: &'a mut ModelCheckOutcome,
@@ -26,17 +26,21 @@ struct DurabilityChecker<'a> {
 
 /// Checks the durability of one object.
 pub(super) fn check_durability(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ModelCheckOutcome,
 ) -> Result<(), String> {
-    let mut audit =
-        DurabilityChecker { case, views, precedence: PrecedenceIndex::of(case, views), outcome };
-    match case.model {
+    let mut audit = DurabilityChecker {
+        history,
+        views,
+        precedence: PrecedenceIndex::of(history, views),
+        outcome,
+    };
+    match history.model {
         Model::Mutex => {
             return views
                 .iter()
-                .try_for_each(|view| super::registers::to_register_op(case, view).map(drop));
+                .try_for_each(|view| super::registers::to_register_op(history, view).map(drop));
         }
         Model::Counter => audit.check_counter(),
         Model::Queue => audit.check_queue(),
@@ -96,7 +100,7 @@ impl DurabilityChecker<'_> {
 
     /// Each final read of a counter is within the bounds that the adds allow.
     fn check_counter(&mut self) -> Result<(), String> {
-        let init = match self.case.initial_value(self.views[0].key) {
+        let init = match self.history.initial_value(self.views[0].key) {
             Datum::Absent => 0,
             Datum::Int(init) => *init,
             _ => return Err("the initial value of a counter must be an integer".to_string()),
@@ -107,7 +111,7 @@ impl DurabilityChecker<'_> {
             match (view.f(), view.input, view.output) {
                 ("add", ..) if view.status == Status::Fail => {}
                 ("add", Datum::Int(amount), _) => adds.push((i, i128::from(*amount))),
-                ("read", ..) if !view.op.is_final || !counts::is_read(self.case, view) => {}
+                ("read", ..) if !view.op.is_final || !counts::is_read(self.history, view) => {}
                 ("read", _, Some(Datum::Int(found))) => reads.push((i, i128::from(*found))),
                 ("read", _, Some(Datum::Absent)) => reads.push((i, 0)),
                 ("read", _, None) => {}
@@ -159,7 +163,7 @@ impl DurabilityChecker<'_> {
     }
 
     /// Records a fate for each of `writes`, given those that are covered.
-    fn record_coverage_of_all(
+    fn record_coverage_of_each(
         &mut self,
         writes: impl Iterator<Item = usize>,
         covered: &BTreeSet<usize>,

@@ -62,7 +62,7 @@ pub(super) fn check_partitions(
         // A later poll may still return a missing record.
         let lasts = !matches!(anomaly.name, "unseen" | "lost-write");
         outcome.add_finding(Finding {
-            first_event: anomaly.at,
+            estimated_onset_event: anomaly.at,
             is_permanent: lasts,
             ..view.make_finding(anomaly.name, anomaly.text)
         });

@@ -41,7 +41,7 @@ pub(super) fn check_register(
     };
     let (op, at) = first_failure(&part, &order, reached, &mut case.options.budget.clone());
     let failure = Failure { part: 0, op, at };
-    if outcome.findings.iter().any(|known| known.first_event < failure.at) {
+    if outcome.findings.iter().any(|known| known.estimated_onset_event < failure.at) {
         return Ok(());
     }
     let possible = legal_results(&part, &order, &failure);

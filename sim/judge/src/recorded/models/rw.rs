@@ -76,12 +76,12 @@ pub(super) fn check_rw_register(
         for (value, version) in key {
             let updaters = version.overwriters.iter().map(|(by, _)| *by);
             let lost =
-                txn::find_lost_update(views, txn::consistency_level(case), (name, value), updaters);
+                txn::find_lost_update(views, txn::level_to_check(case), (name, value), updaters);
             lost.into_iter().for_each(|finding| outcome.add_finding(finding));
         }
         let written =
             add_dependency_edges(views, (name, init), key, (&mut nodes, &mut edges), outcome);
-        if txn::consistency_level(case) == Consistency::Linearizable {
+        if txn::level_to_check(case) == Consistency::Linearizable {
             add_timed_version_edges(views, (name, init), key, &written, &mut timed);
         }
     }
@@ -103,7 +103,7 @@ fn record_micro_ops<'a>(
     let mut known: Option<&Datum> = None;
     for (i, step) in steps.iter().enumerate() {
         let before = known.replace(step.value);
-        let may_change = !wrote && txn::consistency_level(case) == Consistency::ReadCommitted;
+        let may_change = !wrote && txn::level_to_check(case) == Consistency::ReadCommitted;
         if step.is_write {
             wrote = true;
             key.entry(step.value).or_default().writers.push((by, last == Some(i)));

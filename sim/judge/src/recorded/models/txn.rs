@@ -57,19 +57,19 @@ pub(super) fn parse_micro_ops<'a>(
 }
 
 /// Returns the consistency level to check.
-pub(super) fn consistency_level(case: &ResolvedHistory<'_>) -> Consistency {
+pub(super) fn level_to_check(case: &ResolvedHistory<'_>) -> Consistency {
     case.options.consistency.unwrap_or(Consistency::Serializable)
 }
 
 /// Describes which properties are checked and which are not.
 pub(super) fn describe_checks(case: &ResolvedHistory<'_>) -> String {
-    let (checked, not) = match consistency_level(case) {
+    let (checked, not) = match level_to_check(case) {
         Consistency::Linearizable => ("strict serializability (G0 to G2, with real time)", None),
         Consistency::SnapshotIsolation => ("snapshot isolation (all but G2)", Some("real time")),
         Consistency::ReadCommitted => ("read committed (G0, G1a, G1b, G1c)", Some("real time")),
         _ => ("serializability (G0 to G2)", Some("real time")),
     };
-    let blind = match consistency_level(case) {
+    let blind = match level_to_check(case) {
         Consistency::Linearizable => "the order of concurrent blind writes",
         _ => "the order of blind writes",
     };
@@ -157,7 +157,7 @@ pub(super) fn report_cycles<'a>(
     timed: Vec<DependencyEdge<'a>>,
     outcome: &mut ModelCheckOutcome,
 ) {
-    if consistency_level(case) == Consistency::Linearizable {
+    if level_to_check(case) == Consistency::Linearizable {
         add_real_time_edges(views, &mut edges);
     }
     let name = |node: usize| {
@@ -177,10 +177,10 @@ pub(super) fn report_cycles<'a>(
             DependencyKind::Rt => format!("rt  {a} returned before {b} was called"),
         }
     };
-    let mut found = find_forbidden_cycles(nodes, &edges, consistency_level(case));
+    let mut found = find_forbidden_cycles(nodes, &edges, level_to_check(case));
     if found.is_empty() && !timed.is_empty() {
         edges.extend(timed);
-        found = find_forbidden_cycles(nodes, &edges, consistency_level(case));
+        found = find_forbidden_cycles(nodes, &edges, level_to_check(case));
         // A stale read orders two writes both ways. The cycle through the reader explains it better.
         if found.len() > 1 {
             found.retain(|(anomaly, _)| !anomaly.starts_with("G0"));

@@ -34,7 +34,7 @@ fn results_are_aggregated() {
     add_result_with(&mut tally, &result_json(2, "not_shown", None, 7.0));
     assert_eq!((tally.seed_count, tally.failed_count, tally.failure_rate_bound()), (3, 1, None));
     assert_eq!(tally.listed_failures[0].class, "liveness");
-    assert_eq!(tally.seeds_without_symptoms, [0, 1, 2]);
+    assert_eq!(tally.first_seeds_without_symptoms, [0, 1, 2]);
     assert_eq!(
         tally.sometimes_counts["leader_changed"],
         SometimesCounts { times_reached: 3, seed_count: 2 }
@@ -72,7 +72,7 @@ fn unknown_seeds_are_tolerated_up_to_the_limit() {
     (0..99).for_each(|seed| add_result_with(&mut tally, &result_json(seed, "pass", None, 1.0)));
     add_result_with(&mut tally, &undecided(99));
     assert_eq!(
-        (tally.unknown_verdicts.count, tally.failed_count, tally.too_many_unknown()),
+        (tally.unknown_seeds.count, tally.failed_count, tally.too_many_unknown()),
         (1, 0, false)
     );
     let bound = tally.failure_rate_bound().unwrap();
@@ -80,11 +80,11 @@ fn unknown_seeds_are_tolerated_up_to_the_limit() {
     assert!((bound - bound_of_99).abs() < 1e-12, "an unknown seed does not lower the bound");
     add_result_with(&mut tally, &undecided(100));
     assert!(tally.too_many_unknown());
-    tally.tolerance.unknown_max = Ratio(20_000);
+    tally.tolerance.unknown_ratio_max = Ratio(20_000);
     assert!(!tally.too_many_unknown());
     add_result_with(&mut tally, &json!({"seed": 101, "verdict": "unknown", "digest": ""}));
     assert_eq!(
-        (tally.unknown_verdicts.count, tally.failed_count),
+        (tally.unknown_seeds.count, tally.failed_count),
         (2, 1),
         "a seed that did not run is a failure"
     );

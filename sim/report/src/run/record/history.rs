@@ -39,7 +39,7 @@ struct KeyOperation {
 /// Collects the client operations and faults of a run.
 #[derive(Default)]
 pub struct JepsenHistory {
-    now: SequenceAndTime,
+    sequence_and_time: SequenceAndTime,
     final_fault_at: SequenceAndTime,
     /// Pending operations by (client, operation number), each with the reads that it has produced
     /// so far.
@@ -55,16 +55,18 @@ impl JepsenHistory {
     /// ignored.
     pub fn record_activity(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
         let RunActivity::Event { event, .. } = seen else { return };
-        self.now = (self.now.0 + 1, at_ns);
+        self.sequence_and_time = (self.sequence_and_time.0 + 1, at_ns);
         let event: &dyn std::any::Any = *event;
         match event.downcast_ref() {
-            Some(KernelEvent::Phase { name: "blackout" }) => self.final_fault_at = self.now,
+            Some(KernelEvent::Phase { name: "blackout" }) => {
+                self.final_fault_at = self.sequence_and_time
+            }
             Some(KernelEvent::Fault { kind, text }) => {
                 let line = format!(
                     ":process :nemesis, :type :info, :f :{kind}, :value {}",
                     json::to_string(text)
                 );
-                self.nemesis_lines.push((self.now, line));
+                self.nemesis_lines.push((self.sequence_and_time, line));
             }
             _ => event.downcast_ref().into_iter().for_each(|event| self.on_client_event(event)),
         }
@@ -75,7 +77,7 @@ impl JepsenHistory {
             ClientEvent::Invoked { client, op, kind, key, value } => {
                 let value = Some(*value).filter(|_| *kind != "delete");
                 let key = key.clone();
-                let invoked_at = self.now;
+                let invoked_at = self.sequence_and_time;
                 let invoked = KeyOperation {
                     client: *client,
                     kind,
@@ -102,8 +104,10 @@ impl JepsenHistory {
             }
             ClientEvent::ReadBack { client, key, found } => {
                 let read = self.make_read_op(*client, key, *found, self.final_fault_at);
-                self.completed_ops
-                    .push(KeyOperation { completion: Some((self.now, OpOutcome::Ok)), ..read });
+                self.completed_ops.push(KeyOperation {
+                    completion: Some((self.sequence_and_time, OpOutcome::Ok)),
+                    ..read
+                });
             }
             ClientEvent::Returned { client, op, end, version, .. } => {
                 let Some((op, reads)) = self.pending_ops.remove(&(*client, *op)) else { return };
@@ -111,10 +115,10 @@ impl JepsenHistory {
                     self.values_by_version.insert((op.key.clone(), *version), value);
                 }
                 let ops = if is_write(&op) { vec![op] } else { reads };
-                self.completed_ops.extend(
-                    ops.into_iter()
-                        .map(|op| KeyOperation { completion: Some((self.now, *end)), ..op }),
-                );
+                self.completed_ops.extend(ops.into_iter().map(|op| KeyOperation {
+                    completion: Some((self.sequence_and_time, *end)),
+                    ..op
+                }));
             }
             ClientEvent::ReadBackFailed { .. } => {}
         }
@@ -165,7 +169,10 @@ impl JepsenHistory {
         );
         let clients = self.completed_ops.iter().map(|op| op.client).max()? + 1;
         let end = |op: &KeyOperation| {
-            op.completion.unwrap_or(((self.now.0 + 1, self.now.1), OpOutcome::Unknown))
+            op.completion.unwrap_or((
+                (self.sequence_and_time.0 + 1, self.sequence_and_time.1),
+                OpOutcome::Unknown,
+            ))
         };
         let both =
             |(i, op): (usize, &KeyOperation)| [(op.invoked_at, false, i), (end(op).0, true, i)];

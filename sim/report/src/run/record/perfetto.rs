@@ -40,7 +40,7 @@ fn ns_to_micros(ns: Time) -> f64 {
     ns as f64 / 1e3
 }
 
-fn describe_cause(actor: Actor) -> String {
+fn describe_task_cause(actor: Actor) -> String {
     match actor.cause {
         TaskCause::Frame(frame) => format!("message {frame}"),
         TaskCause::Timer => "timer".into(),
@@ -300,8 +300,10 @@ impl Observer for PerfettoWriter {
                 } else {
                     actor_track(actor)
                 };
-                let args =
-                    PerfettoEventArgs::Event { cause: describe_cause(actor), text: event.text() };
+                let args = PerfettoEventArgs::Event {
+                    cause: describe_task_cause(actor),
+                    text: event.text(),
+                };
                 let event = PerfettoEvent::new(event.source(), event.word(), args);
                 self.write_slice(track, (at_ns, at_ns), event);
             }
@@ -311,7 +313,7 @@ impl Observer for PerfettoWriter {
                 let to = self.host_names[to].clone();
                 let args = PerfettoEventArgs::Sent {
                     bytes,
-                    cause: describe_cause(actor),
+                    cause: describe_task_cause(actor),
                     message: frame,
                     to,
                 };

@@ -114,7 +114,7 @@ pub struct RunRecording {
     /// id.
     in_flight_messages: BTreeMap<u64, u64>,
     /// Whether there has been a leader since the last marked election.
-    had_leader: bool,
+    had_leader_since_mark: bool,
 }
 
 impl Observer for RunRecording {
@@ -157,13 +157,13 @@ impl RunRecording {
         let name = event.word();
         let weight = event.weight();
         let role = event.role().map(|role| role.mark);
-        self.had_leader |= role == Some('L');
-        let election = role == Some('C') && std::mem::take(&mut self.had_leader);
+        self.had_leader_since_mark |= role == Some('L');
+        let election = role == Some('C') && std::mem::take(&mut self.had_leader_since_mark);
         if source == "phase" {
             // Liveness violations are reported when a phase ends. Every run elects a leader after
             // the final power loss, so that election is not marked.
             self.retain_around(at_ns, MarkPriority::Low);
-            self.had_leader &= name != "blackout";
+            self.had_leader_since_mark &= name != "blackout";
         } else if election || (source, name) == ("fault", "fault") {
             self.retain_around(at_ns, MarkPriority::Medium);
         }

@@ -61,9 +61,10 @@ fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, paint: Colo
 fn describe_faults_injected(outcome: &Outcome, paint: ColourMode) -> String {
     let drawn: u64 = outcome.faults.iter().map(|fault| fault.drawn).sum();
     match drawn.saturating_sub(outcome.idle.len() as u64) {
-        0 if drawn > 0 => {
-            paint.warn(&format!("no fault had an effect: {}", idle::no_effect_reasons(outcome)))
-        }
+        0 if drawn > 0 => paint.warn(&format!(
+            "no fault had an effect: {}",
+            idle::describe_no_effect_reasons(outcome)
+        )),
         injected => format_count(injected, "faults injected"),
     }
 }

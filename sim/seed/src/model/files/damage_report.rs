@@ -19,8 +19,8 @@ pub struct DamageReport {
 
 impl DamageReport {
     pub(super) fn add(&mut self, revealed: RevealedDamage) {
-        self.damaged |= revealed.is_damaged;
-        self.forgot |= revealed.lost_silently;
+        self.damaged |= revealed.has_detectable_damage;
+        self.forgot |= revealed.has_silent_loss;
         self.lines.extend(revealed.causing_plan_entries);
     }
 }

@@ -93,7 +93,7 @@ impl Files {
         let mut revealed = RevealedDamage::default();
         // A deleted file has nothing to lose.
         let _ =
-            self.modify_inode(file, |inode| revealed = inode.sync_failed(mark.log_position, cause));
+            self.modify_inode(file, |inode| revealed = inode.fail_fsync(mark.log_position, cause));
         self.pending_damage_report.add(revealed);
         self.update_has_bad_ranges();
     }
@@ -181,11 +181,17 @@ impl Files {
     }
 
     /// The plan entry that made part of this range unreadable, if any.
-    pub fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
+    pub fn unreadable_cause(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
         if !self.has_bad_ranges {
             return None;
         }
         self.inodes.get(&file)?.unreadable_cause(at, at.saturating_add(len))
+    }
+
+    /// The released name of [`Self::unreadable_cause`].
+    #[doc(hidden)]
+    pub fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
+        self.unreadable_cause(file, at, len)
     }
 
     /// Reads past the page cache: where an fsync failed, the device still has the old contents.

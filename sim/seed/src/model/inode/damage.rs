@@ -23,8 +23,8 @@ pub struct SectorTearing<'a> {
 /// The damage that became visible in one file when its cached pages were dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RevealedDamage {
-    pub is_damaged: bool,
-    pub lost_silently: bool,
+    pub has_detectable_damage: bool,
+    pub has_silent_loss: bool,
     /// The plan entries that caused the damage, excluding failed fsyncs, which were reported to the
     /// node.
     pub causing_plan_entries: Vec<usize>,

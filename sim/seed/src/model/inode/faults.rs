@@ -94,7 +94,7 @@ impl Inode {
 
     /// Fails an fsync up to `mark`. Its changes count as clean from now on, but the device keeps
     /// its previous contents.
-    pub fn sync_failed(&mut self, mark: u64, cause: DamageCause) -> RevealedDamage {
+    pub fn fail_fsync(&mut self, mark: u64, cause: DamageCause) -> RevealedDamage {
         let count =
             mark.saturating_sub(self.log_first_seq).min(self.undo_log.len() as u64) as usize;
         self.undo_unsynced_repairs();
@@ -127,7 +127,7 @@ impl Inode {
     /// Other latent damage stays hidden, as if it occurred only when it becomes visible.
     pub fn read_direct(&mut self, at: u64, len: u64) -> Chunks {
         let cached = self.read(at, len);
-        let unwritten = self.latent_damage.unwritten_ranges(at, at + cached.len());
+        let unwritten = self.latent_damage.failed_fsync_ranges(at, at + cached.len());
         if unwritten.is_empty() {
             return cached;
         }
@@ -142,7 +142,7 @@ impl Inode {
         }
         // Bytes that the failed write would not have changed are durable, and the reader now knows it.
         let equal = stored.iter().zip(&cached).take_while(|(a, b)| a == b).count();
-        self.latent_damage.forget_unwritten(at, at + equal as u64);
+        self.latent_damage.clear_failed_fsync_ranges(at, at + equal as u64);
         stored.into()
     }
 
@@ -204,8 +204,8 @@ impl Inode {
                     self.data.insert_all(clip_extents(&bytes, offset, end));
                 }
             }
-            out.is_damaged |= cause.counts == DamageKind::Damaged;
-            out.lost_silently |= cause.counts == DamageKind::Forgot;
+            out.has_detectable_damage |= cause.counts == DamageKind::Damaged;
+            out.has_silent_loss |= cause.counts == DamageKind::Forgot;
             if cause.counts != DamageKind::Told {
                 out.causing_plan_entries.push(cause.line);
                 self.corrupt_ranges.push(CorruptRange {

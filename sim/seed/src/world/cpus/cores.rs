@@ -9,7 +9,7 @@ use host::unit::nanos;
 
 use crate::Time;
 use crate::model::share::RoundRobin;
-use crate::profile::{Devices, Hardware};
+use crate::profile::{DeviceSharing, Hardware};
 use crate::world::scheduled_event::ScheduledEvent;
 use crate::world::scheduler::Scheduler;
 
@@ -31,24 +31,24 @@ struct MachineCores {
 #[derive(Default)]
 pub(super) struct Cores {
     machines: Vec<MachineCores>,
-    shared_by_hosts: bool,
+    is_shared_by_hosts: bool,
 }
 
 impl Cores {
     pub fn new(hardware: &Hardware, hosts: usize) -> Cores {
-        let shared_by_hosts = hardware.processors == Devices::Shared;
+        let is_shared_by_hosts = hardware.processors == DeviceSharing::Shared;
         let machine = |_| MachineCores {
             run_queue: RoundRobin::new(hardware.cores as u32, nanos(hardware.quantum)),
             next_event_at: None,
         };
         Cores {
-            machines: (0..if shared_by_hosts { 1 } else { hosts }).map(machine).collect(),
-            shared_by_hosts,
+            machines: (0..if is_shared_by_hosts { 1 } else { hosts }).map(machine).collect(),
+            is_shared_by_hosts,
         }
     }
 
     fn machine_of(&self, host: usize) -> usize {
-        if self.shared_by_hosts { 0 } else { host }
+        if self.is_shared_by_hosts { 0 } else { host }
     }
 
     fn run_queue(&mut self, host: usize) -> &mut RoundRobin<u32> {
@@ -113,9 +113,9 @@ impl Cores {
     /// Drops all work of a thread.
     pub fn cancel_thread_work(&mut self, now: Time, host: usize, thread: u32) {
         let key = run_queue_key(host, thread);
-        if self.shared_by_hosts {
+        if self.is_shared_by_hosts {
             // A frozen thread stays frozen.
-            self.run_queue(host).clear(now, key);
+            self.run_queue(host).clear_key(now, key);
         } else {
             self.run_queue(host).drop_keys(now, |other| other == key);
         }
@@ -124,7 +124,7 @@ impl Cores {
     /// Drops all work of a host.
     pub fn cancel_host_work(&mut self, scheduler: &mut Scheduler, host: usize) {
         self.run_queue(host).drop_keys(scheduler.now(), |key| key >> THREAD_ID_BITS == host as u32);
-        if self.shared_by_hosts {
+        if self.is_shared_by_hosts {
             self.advance(scheduler, host);
         }
     }
@@ -132,7 +132,7 @@ impl Cores {
     /// Suspends the work of a host that has `threads` threads, without losing its progress.
     pub fn freeze(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
         let now = scheduler.now();
-        if !self.shared_by_hosts {
+        if !self.is_shared_by_hosts {
             return self.run_queue(host).freeze(now);
         }
         for thread in 0..threads {
@@ -144,7 +144,7 @@ impl Cores {
     /// Undoes one [`Cores::freeze`].
     pub fn thaw(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
         let now = scheduler.now();
-        if !self.shared_by_hosts {
+        if !self.is_shared_by_hosts {
             return self.run_queue(host).thaw(now);
         }
         for thread in 0..threads {

@@ -1,8 +1,8 @@
 //! CPUs: the threads and cores of all hosts, which decide when a woken task may be polled.
 //!
 //! A task may be polled while its process is not stopped and no other task holds its thread.
-//! `Thread::run` holds the thread from its submission until its job has run, and meanwhile competes
-//! for the cores in quanta. `Thread::block` holds the thread without a core.
+//! `Thread::run_job` holds the thread from its submission until its job has run, and meanwhile competes
+//! for the cores in quanta. `Thread::block_on` holds the thread without a core.
 //!
 //! A fault can stall one thread, or steal a fraction of the quanta. The random choice to steal a
 //! quantum is keyed by the plan entry, the host, the thread's name and the quantum's number. A task
@@ -90,7 +90,7 @@ impl Cpus {
             return false;
         }
         if !stalled_name_hashes.is_empty()
-            && let Some(plan_entry) = stalled_name_hashes.latest_with(thread.name_hash())
+            && let Some(plan_entry) = stalled_name_hashes.latest_entry_with(thread.name_hash())
         {
             if thread.enqueue(&mut env.scheduler, task) {
                 env.faults.add_effects(plan_entry, 1);
@@ -104,7 +104,7 @@ impl Cpus {
         if !steals.is_empty()
             && let Some(at) = stolen_until(env, steals, host, thread)
         {
-            env.faults.count_effect(steals.latest());
+            env.faults.count_effect(steals.latest_entry());
             if thread.enqueue(&mut env.scheduler, task) {
                 env.scheduler.schedule(at, runnable(env));
             }
@@ -125,7 +125,7 @@ impl Cpus {
         assert!(env.scheduler.current_task().is_some(), "{}", unsupported::THREAD_RUN_UNSUPPORTED);
         let demand_ns = env.profile.price(work);
         if demand_ns == 0 {
-            return env.scheduler.completed_request(host, Ok(OpOutput::Unit));
+            return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
         }
         env.stats.record_cpu_work_kind(work.kind);
         self.hold_thread(env, host, thread);
@@ -272,6 +272,6 @@ fn stolen_until(
     let steal = steals.all().max()?;
     let quantum = env.now() / steal.quantum_ns;
     let owner = hash_pair(steal.rng_key, env.hosts.rng_key(host));
-    let mut rng = env.draws.stream("steal", owner, hash_pair(thread.name_hash(), quantum));
+    let mut rng = env.rng_streams.stream("steal", owner, hash_pair(thread.name_hash(), quantum));
     rng.chance(steal.fraction.0).then(|| (quantum + 1) * steal.quantum_ns)
 }

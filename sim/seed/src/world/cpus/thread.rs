@@ -99,7 +99,7 @@ impl Thread {
         }
         if now > self.awake_at {
             let key = hash_pair(env.hosts.rng_key(host), self.name_hash());
-            let sample = self.wake_jitter.sample(&env.draws, "wake", key, now);
+            let sample = self.wake_jitter.sample(&env.rng_streams, "wake", key, now);
             self.awake_at = now.saturating_add(latency.sample_ns(sample));
         }
         task.set_woken_by_kernel();

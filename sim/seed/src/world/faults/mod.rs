@@ -16,7 +16,7 @@ use super::scheduled_event::EngineEvent;
 use crate::Time;
 use crate::draw::RandomStreams;
 use crate::model::overlaps::ActiveFaultValues;
-use crate::model::tolerance::{Budget, Tolerance};
+use crate::model::tolerance::{Budget, CorruptionBudgets};
 pub(crate) use repeating::FaultFiring;
 pub use repeating::FaultRecurrence;
 use repeating::RepeatingFaults;
@@ -35,7 +35,7 @@ pub(crate) struct Faults {
     pre_branch_streams: BTreeMap<usize, RandomStreams>,
     repeating: RepeatingFaults,
     disk_triggers: DiskTriggers,
-    tolerance: Tolerance,
+    tolerance: CorruptionBudgets,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
     skipped_hosts: Vec<(usize, usize, Budget)>,
     /// The active retry hints, indexed by host.
@@ -47,7 +47,7 @@ impl Faults {
     pub fn new(
         plan_entries: usize,
         hosts: usize,
-        tolerance: Tolerance,
+        tolerance: CorruptionBudgets,
         injected_bugs: Vec<String>,
     ) -> Faults {
         let effect_counts = vec![0; plan_entries + 1];
@@ -87,7 +87,11 @@ impl Faults {
     }
 
     /// Records that the run branches from `streams` while the `active` plan entries are in effect.
-    pub fn record_branch(&mut self, active: impl Iterator<Item = usize>, streams: RandomStreams) {
+    pub fn record_rng_branch(
+        &mut self,
+        active: impl Iterator<Item = usize>,
+        streams: RandomStreams,
+    ) {
         self.pre_branch_streams = active.map(|plan_entry| (plan_entry, streams)).collect();
     }
 
@@ -115,7 +119,7 @@ impl Faults {
         own.map(|(_, host, budget)| (*host, *budget))
     }
 
-    pub fn tolerance(&self) -> &Tolerance {
+    pub fn tolerance(&self) -> &CorruptionBudgets {
         &self.tolerance
     }
 
@@ -128,8 +132,8 @@ impl Faults {
     }
 
     /// Returns the combined retry hints for the client on `host`. The call counts as an effect.
-    pub fn use_retry_hints(&mut self, host: usize) -> RetryHints {
-        self.count_effect(self.retry_hints[host].latest());
+    pub fn read_retry_hints(&mut self, host: usize) -> RetryHints {
+        self.count_effect(self.retry_hints[host].latest_entry());
         RetryHints::combine(self.retry_hints[host].all())
     }
 

@@ -77,10 +77,10 @@ impl Network {
     pub fn submit_accept(&mut self, env: &mut Env, host: usize, id: u64) -> Ticket {
         let Some(listener) = self.listeners.values_mut().find(|listener| listener.id == id) else {
             let error = Error::new(ErrorKind::NotConnected, "not listening");
-            return env.scheduler.completed_request(host, Err(error));
+            return env.scheduler.open_completed_request(host, Err(error));
         };
         if let Some(end) = listener.backlog.pop_front() {
-            return env.scheduler.completed_request(
+            return env.scheduler.open_completed_request(
                 host,
                 connection_result(env, end, self.endpoints[end].peer_host),
             );
@@ -111,7 +111,7 @@ impl Network {
     ) -> Ticket {
         let (to_host, port) = match resolve_addr(env, addr) {
             Ok(target) => target,
-            Err(error) => return env.scheduler.completed_request(host, Err(error)),
+            Err(error) => return env.scheduler.open_completed_request(host, Err(error)),
         };
         let connect_ticket = env.scheduler.open_request(host, WaitReason::Connect);
         let deadline = env.now().saturating_add(nanos(timeout));
@@ -159,7 +159,7 @@ impl Network {
             return;
         }
         let end = self.establish_connection(env, (from_host, to_host), port, delivery_mode);
-        if self.message_fault_count > 0 && delivery_mode == DeliveryMode::Stream {
+        if self.active_message_fault_count > 0 && delivery_mode == DeliveryMode::Stream {
             self.maybe_start_replay_capture(env, end, port);
         }
         self.send_syn_ack(env, connect_ticket, end, 0);

@@ -63,7 +63,7 @@ pub(super) struct Endpoint {
     pub user_timeout: Option<Time>,
     pub probing_window: bool,
     /// Bytes that were sent and that the peer's node has not read yet.
-    pub in_flight_bytes: u64,
+    pub window_used_bytes: u64,
     /// The arrival time of the last packet that this endpoint sent.
     pub last_sent_arrives_at: Time,
 }
@@ -89,8 +89,8 @@ impl Endpoint {
     }
 
     pub fn window_has_room(&self, env: &Env, bytes: u64) -> bool {
-        self.in_flight_bytes == 0
-            || self.in_flight_bytes + bytes <= env.profile.hardware.link_window.0
+        self.window_used_bytes == 0
+            || self.window_used_bytes + bytes <= env.profile.hardware.link_window.0
     }
 
     /// How long the endpoint retransmits before the connection times out.

@@ -107,7 +107,7 @@ impl Link {
     }
 
     fn sample_jitter(&mut self, env: &Env, route: HostPair) -> u64 {
-        self.jitter.sample(&env.draws, "link", env.hosts.link_rng_key(route), env.now())
+        self.jitter.sample(&env.rng_streams, "link", env.hosts.link_rng_key(route), env.now())
     }
 
     /// Samples the latency of a control packet.
@@ -155,15 +155,16 @@ impl Link {
             return;
         }
         let now = env.now();
-        env.faults.count_effect(self.slowdowns.latest());
-        env.faults.count_effect(self.loss_faults.latest().filter(|_| self.model.loses(now, loss)));
+        env.faults.count_effect(self.slowdowns.latest_entry());
+        env.faults
+            .count_effect(self.loss_faults.latest_entry().filter(|_| self.model.loses(now, loss)));
     }
 
     /// Counts a blocked packet as an effect. `forgotten` is the plan entry that made a middlebox
     /// forget the packet's connection, if any.
     pub fn count_blocked_packet(&self, env: &mut Env, forgotten: Option<usize>) {
         env.faults.count_effect(
-            self.partition_faults.latest().or(forgotten).or(self.hold_faults.latest()),
+            self.partition_faults.latest_entry().or(forgotten).or(self.hold_faults.latest_entry()),
         );
     }
 

@@ -147,7 +147,7 @@ impl Network {
             if is_initiator
                 && (is_open(e) || is_open(&self.endpoints[peer]))
                 && env
-                    .draws
+                    .rng_streams
                     .stream("connection_reset", key, hash_pair(e.connection_number, env.now()))
                     .chance(fraction.0)
             {

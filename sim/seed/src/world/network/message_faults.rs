@@ -24,12 +24,12 @@ use crate::world::packet::Packet;
 impl Network {
     pub fn begin_message_fault(&mut self, route: HostPair, fault: MessageFault) {
         self.links[route].begin_message_fault(fault);
-        self.message_fault_count += 1;
+        self.active_message_fault_count += 1;
     }
 
     pub fn end_message_fault(&mut self, route: HostPair, plan_entry: usize) {
         if self.links[route].end_message_fault(plan_entry) {
-            self.message_fault_count -= 1;
+            self.active_message_fault_count -= 1;
         }
     }
 
@@ -157,7 +157,7 @@ fn sample_fault_hit(
     n: u64,
 ) -> Option<Rng> {
     let mut rng =
-        env.draws.stream(stream, hash_pair(fault.rng_key, env.hosts.link_rng_key(route)), n);
+        env.rng_streams.stream(stream, hash_pair(fault.rng_key, env.hosts.link_rng_key(route)), n);
     let hit = rng.chance(fraction.0);
     env.faults.add_effects(fault.plan_entry, u64::from(hit));
     hit.then_some(rng)

@@ -56,7 +56,7 @@ pub(crate) struct Network {
     /// Indexed by host.
     read_throttles: Vec<ReadThrottle>,
     /// The number of [`MessageFault`]s on all links.
-    message_fault_count: usize,
+    active_message_fault_count: usize,
     /// The message classes that these faults refer to, indexed by class id.
     message_classes: Vec<String>,
     buffered_bytes: u64,
@@ -107,7 +107,7 @@ impl Network {
                 self.on_replay(env, endpoint, plan_entry)
             }
             NetworkEvent::ThrottledReadDue { endpoint, rate_epoch } => {
-                self.on_readable(env, endpoint, rate_epoch)
+                self.on_throttled_read_due(env, endpoint, rate_epoch)
             }
         }
     }
@@ -160,7 +160,7 @@ impl Network {
         for end in self.endpoints.iter().filter(|end| end.host == host && !end.process_ended) {
             let (count, bytes, messages) = peers.entry(end.peer_host).or_default();
             *count += 1;
-            *bytes += end.in_flight_bytes;
+            *bytes += end.window_used_bytes;
             *messages += (end.send_queue.len() + end.retransmit_queue.len()) as u64;
         }
         let named = |(peer, (count, bytes, messages)): (usize, _)| {
@@ -170,8 +170,8 @@ impl Network {
     }
 
     #[cfg(test)]
-    pub fn message_fault_count(&self) -> usize {
-        self.message_fault_count
+    pub fn active_message_fault_count(&self) -> usize {
+        self.active_message_fault_count
     }
 
     #[cfg(test)]

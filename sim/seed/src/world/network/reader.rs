@@ -27,7 +27,7 @@ impl ReadThrottle {
 
     /// The most recent plan entry that slows this reader.
     pub fn limiting_plan_entry(&self) -> Option<usize> {
-        self.rate_limits.latest()
+        self.rate_limits.latest_entry()
     }
 
     pub fn rate_epoch(&self) -> u64 {

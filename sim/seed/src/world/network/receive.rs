@@ -97,7 +97,7 @@ impl Network {
         self.endpoints[end].unread_since = env.now();
         let peer = self.endpoints[end].peer_endpoint;
         let sender = &mut self.endpoints[peer];
-        sender.in_flight_bytes = sender.in_flight_bytes.saturating_sub(bytes);
+        sender.window_used_bytes = sender.window_used_bytes.saturating_sub(bytes);
         self.flush_send_queue(env, peer);
     }
 
@@ -110,13 +110,13 @@ impl Network {
             let bytes = body.len();
             self.buffered_bytes -= bytes;
             self.open_window(env, end, bytes);
-            return env.scheduler.completed_request(host, Ok(OpOutput::Frame(Some(body))));
+            return env.scheduler.open_completed_request(host, Ok(OpOutput::Frame(Some(body))));
         }
         if let Some(kind) = e.error {
-            return env.scheduler.completed_request(host, Err(kind.into()));
+            return env.scheduler.open_completed_request(host, Err(kind.into()));
         }
         if e.eof && e.inbox.is_empty() {
-            return env.scheduler.completed_request(host, Ok(OpOutput::Frame(None)));
+            return env.scheduler.open_completed_request(host, Ok(OpOutput::Frame(None)));
         }
         *e.pending_recv.insert(env.scheduler.open_request(host, WaitReason::Recv(end)))
     }
@@ -126,7 +126,7 @@ impl Network {
     }
 
     /// Lets a slow reader read the next message of this endpoint.
-    pub(super) fn on_readable(&mut self, env: &mut Env, end: usize, epoch: u64) {
+    pub(super) fn on_throttled_read_due(&mut self, env: &mut Env, end: usize, epoch: u64) {
         let e = &mut self.endpoints[end];
         if self.read_throttles[e.host].rate_epoch() == epoch && !e.process_ended {
             e.readable_messages += 1;

@@ -35,7 +35,7 @@ impl Network {
             let MessageFaultKind::Duplicate { fraction, max_delay_ns } = fault.kind else {
                 continue;
             };
-            let mut rng = env.draws.stream(
+            let mut rng = env.rng_streams.stream(
                 "frames_duplicated",
                 hash_pair(fault.rng_key, link),
                 e.connection_number,

@@ -25,12 +25,7 @@ impl Network {
     }
 
     /// Queues a packet that would be lost in every retransmission, and schedules the timeout.
-    pub(super) fn retransmit_until_timeout(
-        &mut self,
-        env: &mut Env,
-        endpoint: usize,
-        packet: Packet,
-    ) {
+    pub(super) fn queue_until_timeout(&mut self, env: &mut Env, endpoint: usize, packet: Packet) {
         report_delivery_step(env, &packet, DeliveryStep::Held);
         self.buffered_bytes += packet.payload_len();
         let e = &mut self.endpoints[endpoint];
@@ -45,7 +40,7 @@ impl Network {
         report_delivery_step(env, &packet, DeliveryStep::Held);
         self.buffered_bytes += packet.payload_len();
         let e = &mut self.endpoints[end];
-        self.links[e.route()].count_blocked_packet(env, e.middlebox_faults.latest());
+        self.links[e.route()].count_blocked_packet(env, e.middlebox_faults.latest_entry());
         e.retransmit_queue.push_back(packet);
         if e.retransmit_queue.len() == 1 {
             e.retransmitting_since = env.now();

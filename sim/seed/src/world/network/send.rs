@@ -25,10 +25,10 @@ impl Network {
         body: Chunks,
     ) -> Ticket {
         if let Some(kind) = self.endpoints[end].send_error() {
-            return env.scheduler.completed_request(host, Err(kind.into()));
+            return env.scheduler.open_completed_request(host, Err(kind.into()));
         }
         let Some(body) = self.send_now(env, end, class, body) else {
-            return env.scheduler.completed_request(host, Ok(OpOutput::Unit));
+            return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
         };
         let packet = self.endpoints[end].build_packet(env, class, body);
         let ticket = env.scheduler.open_request(host, WaitReason::Send(end));
@@ -59,7 +59,7 @@ impl Network {
         class: IoClass,
         body: Chunks,
     ) -> Option<Chunks> {
-        if self.message_fault_count > 0 && self.drops_next_message(env, end, class) {
+        if self.active_message_fault_count > 0 && self.drops_next_message(env, end, class) {
             let packet = self.endpoints[end].build_packet(env, class, body);
             report_delivery_step(
                 env,
@@ -100,7 +100,7 @@ impl Network {
 
     /// Charges a packet to the window, and sends it.
     pub(super) fn send_on_stream(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        self.endpoints[end].in_flight_bytes += packet.payload_len();
+        self.endpoints[end].window_used_bytes += packet.payload_len();
         if self.endpoints[end].replay.is_some() {
             self.capture_for_replay(end, &packet);
         }
@@ -128,7 +128,7 @@ impl Network {
         let timeout_ns = |env: &Env| self.endpoints[end].retransmit_give_up_ns(env);
         match link.transmit(env, route, packet.payload_len(), timeout_ns) {
             Some(TransmitOutcome::Arrives(at)) => {
-                let late = match self.message_fault_count {
+                let late = match self.active_message_fault_count {
                     0 => 0,
                     _ => self.apply_stream_faults(env, end, &mut packet),
                 };
@@ -139,7 +139,7 @@ impl Network {
             Some(TransmitOutcome::Held | TransmitOutcome::Lost) => {
                 self.retransmit_later(env, end, packet)
             }
-            None => self.retransmit_until_timeout(env, end, packet),
+            None => self.queue_until_timeout(env, end, packet),
         }
     }
 
@@ -152,13 +152,13 @@ impl Network {
                 DeliveryStep::Lost("the link was partitioned, or the host had no power"),
             );
             return self.links[route]
-                .count_blocked_packet(env, self.endpoints[end].middlebox_faults.latest());
+                .count_blocked_packet(env, self.endpoints[end].middlebox_faults.latest_entry());
         }
         if self.links[route].is_held() {
             return self.park_packet(env, end, packet);
         }
         match self.links[route].transmit_datagram(env, route, packet.payload_len()) {
-            TransmitOutcome::Arrives(at) if self.message_fault_count > 0 => {
+            TransmitOutcome::Arrives(at) if self.active_message_fault_count > 0 => {
                 self.deliver_with_faults(env, end, at, packet);
             }
             TransmitOutcome::Arrives(at) => self.deliver_datagram(env, end, at, packet),

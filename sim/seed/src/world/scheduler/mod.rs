@@ -42,7 +42,7 @@ pub(crate) struct Scheduler {
     madsim_clock: Option<MadsimClock>,
     event_queue: EventQueue,
     /// The engine's wake-up times, in descending order.
-    engine_alarms: Vec<Time>,
+    engine_alarm_times: Vec<Time>,
     /// An event scheduled before this time needs a new alarm. No alarm is needed before the
     /// engine's first step.
     armed_for: Time,
@@ -93,9 +93,9 @@ impl Scheduler {
         if at <= self.now {
             return RunnerId::ENGINE.wake();
         }
-        let later = self.engine_alarms.iter().rposition(|alarm| *alarm >= at);
-        if later.is_none_or(|later| self.engine_alarms[later] != at) {
-            self.engine_alarms.insert(later.map_or(0, |later| later + 1), at);
+        let later = self.engine_alarm_times.iter().rposition(|alarm| *alarm >= at);
+        if later.is_none_or(|later| self.engine_alarm_times[later] != at) {
+            self.engine_alarm_times.insert(later.map_or(0, |later| later + 1), at);
         }
     }
 
@@ -106,13 +106,13 @@ impl Scheduler {
 
     /// The engine's next wake-up time.
     pub fn next_alarm(&self) -> Option<Time> {
-        self.engine_alarms.last().copied()
+        self.engine_alarm_times.last().copied()
     }
 
     /// Advances the time. The time never changes during an executor step.
     pub fn advance_to(&mut self, now: Time) {
         self.now = now;
-        while self.engine_alarms.pop_if(|alarm| *alarm <= now).is_some() {
+        while self.engine_alarm_times.pop_if(|alarm| *alarm <= now).is_some() {
             RunnerId::ENGINE.wake();
         }
     }
@@ -128,12 +128,12 @@ impl Scheduler {
     #[inline]
     pub fn sync_with_madsim(&mut self) {
         if self.madsim_clock.is_some() {
-            self.catch_up_with_madsim();
+            self.sync_with_madsim_slow();
         }
     }
 
     #[cold]
-    fn catch_up_with_madsim(&mut self) {
+    fn sync_with_madsim_slow(&mut self) {
         let now = self.madsim_clock.as_ref().map_or(0, MadsimClock::now);
         self.advance_to(now.max(self.now));
         RUN_QUEUE.with_borrow_mut(RunQueue::wake_executor);
@@ -174,7 +174,7 @@ impl Scheduler {
     }
 
     /// Creates a request that is already complete.
-    pub fn completed_request(&mut self, host: usize, outcome: io::Result<OpOutput>) -> Ticket {
+    pub fn open_completed_request(&mut self, host: usize, outcome: io::Result<OpOutput>) -> Ticket {
         self.requests.open_completed(host, self.current_task.unwrap_or(u64::MAX), outcome)
     }
 
@@ -193,13 +193,13 @@ impl Scheduler {
 
     /// Schedules the completion of a new request after `ns`.
     pub(super) fn complete_in(&mut self, ns: Time, ticket: Ticket, done: OpOutput) {
-        self.requests.store_outcome(ticket, done);
+        self.requests.set_scheduled_outcome(ticket, done);
         self.schedule_in(ns, ScheduledEvent::CompleteRequest(ticket));
     }
 
     /// Completes a request whose delay from [`Scheduler::complete_in`] has elapsed.
     pub(super) fn complete_scheduled(&mut self, ticket: Ticket) {
-        if let Some(done) = self.requests.take_stored_outcome(ticket) {
+        if let Some(done) = self.requests.take_scheduled_outcome(ticket) {
             self.complete_request(ticket, Ok(done));
         }
     }
@@ -318,7 +318,7 @@ impl Scheduler {
     /// Submits a request that completes when the task ends.
     pub fn submit_join(&mut self, host: usize, id: u64) -> Ticket {
         if self.tasks.get(id as usize).is_none_or(Task::is_done) {
-            return self.completed_request(host, Ok(OpOutput::Unit));
+            return self.open_completed_request(host, Ok(OpOutput::Unit));
         }
         let ticket = self.open_request(host, WaitReason::Join(id));
         self.task_mut(id).add_joiner(ticket);

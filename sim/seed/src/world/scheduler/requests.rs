@@ -177,11 +177,11 @@ impl RequestTable {
         Some(slot.task)
     }
 
-    pub fn store_outcome(&mut self, ticket: Ticket, done: OpOutput) {
+    pub fn set_scheduled_outcome(&mut self, ticket: Ticket, done: OpOutput) {
         self.slot_mut(ticket).expect("a new request").scheduled_outcome = Some(done);
     }
 
-    pub fn take_stored_outcome(&mut self, ticket: Ticket) -> Option<OpOutput> {
+    pub fn take_scheduled_outcome(&mut self, ticket: Ticket) -> Option<OpOutput> {
         self.slot_mut(ticket)?.scheduled_outcome.take()
     }
 

@@ -57,7 +57,7 @@ pub(super) enum DeviceJobKind {
 #[derive(Default)]
 pub(crate) struct BlockDevice {
     /// The fair queue, keyed by host, class and lane.
-    queue: RoundRobin<(usize, &'static str, u64)>,
+    fair_queue: RoundRobin<(usize, &'static str, u64)>,
     /// The number of files that the device serves concurrently.
     lane_count: u64,
     jobs: BTreeMap<u64, DeviceJob>,
@@ -74,7 +74,7 @@ pub(crate) struct BlockDevice {
 impl BlockDevice {
     pub(super) fn new(lane_count: u64) -> BlockDevice {
         BlockDevice {
-            queue: RoundRobin::new(lane_count as u32, IO_QUANTUM_NS),
+            fair_queue: RoundRobin::new(lane_count as u32, IO_QUANTUM_NS),
             lane_count,
             ..BlockDevice::default()
         }
@@ -89,15 +89,20 @@ impl BlockDevice {
         job: DeviceJob,
     ) {
         env.faults.count_effect((self.stall_depth > 0).then_some(self.stall_plan_entry));
-        env.faults.count_effect(self.slowdown_factors.latest());
-        self.queue.submit(env.now(), (job.host, class, job.file % self.lane_count), id, demand_ns);
+        env.faults.count_effect(self.slowdown_factors.latest_entry());
+        self.fair_queue.submit(
+            env.now(),
+            (job.host, class, job.file % self.lane_count),
+            id,
+            demand_ns,
+        );
         self.jobs.insert(id, job);
     }
 
     /// Advances the device to `now`, and returns the ids of the jobs that have finished.
     pub(super) fn advance(&mut self, now: Time) -> Vec<u64> {
         let mut done = Vec::new();
-        self.queue.advance(now, &mut done);
+        self.fair_queue.advance(now, &mut done);
         done
     }
 
@@ -108,7 +113,7 @@ impl BlockDevice {
     /// Schedules the device's next event, unless an earlier one is scheduled. `index` is this
     /// device's index.
     pub(super) fn schedule_next_event(&mut self, env: &mut Env, index: usize) {
-        if let Some(at) = self.queue.next_event_time()
+        if let Some(at) = self.fair_queue.next_event_time()
             && self.next_event_at.is_none_or(|armed| at < armed || armed <= env.now())
         {
             self.next_event_at = Some(at);
@@ -117,7 +122,7 @@ impl BlockDevice {
     }
 
     pub(super) fn drop_jobs_of_host(&mut self, now: Time, host: usize) -> Vec<DeviceJob> {
-        let ids = self.queue.drop_keys(now, |(owner, ..)| owner == host);
+        let ids = self.fair_queue.drop_keys(now, |(owner, ..)| owner == host);
         let dropped = ids.iter().filter_map(|id| self.jobs.remove(id)).collect();
         assert!(self.jobs.values().all(|job| job.host != host), "a job outlived its host");
         dropped
@@ -127,7 +132,7 @@ impl BlockDevice {
     pub fn stall(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
         self.stall_depth += 1;
         self.stall_plan_entry = plan_entry;
-        self.queue.freeze(env.now());
+        self.fair_queue.freeze(env.now());
         env.faults.add_effects(plan_entry, self.jobs.len() as u64);
         if self.stall_depth == 1 {
             self.stalled_at = env.now();
@@ -142,7 +147,7 @@ impl BlockDevice {
         }
         let now = env.now();
         self.stall_depth -= 1;
-        self.queue.thaw(now);
+        self.fair_queue.thaw(now);
         if self.stall_depth == 0 {
             self.next_event_at = None;
             env.event_outbox.push(host, KernelEvent::DiskGoesOn { ns: now - self.stalled_at });
@@ -161,12 +166,12 @@ impl BlockDevice {
             self.slowdown_factors.take(plan_entry);
         }
         let worst = self.slowdown_factors.all().max().unwrap_or(1).clamp(1, MILLION);
-        self.queue.set_speed(env.now(), (MILLION / worst) as u32);
+        self.fair_queue.set_speed(env.now(), (MILLION / worst) as u32);
     }
 
     /// The device's speed, in parts per million.
     #[cfg(test)]
     pub fn speed_ppm(&self) -> u32 {
-        self.queue.speed()
+        self.fair_queue.speed()
     }
 }

@@ -38,11 +38,11 @@ pub(crate) struct Disk {
     files: Files,
     /// The open files, by handle.
     open_files: BTreeMap<u64, FileNo>,
-    page_cache: DirtyPageTracker,
+    dirty_pages: DirtyPageTracker,
     /// The files whose pages are in the cache.
     cached_files: BTreeSet<FileNo>,
     writeback_armed: bool,
-    fsync_jitter: JitterStream,
+    fsync_jitter_stream: JitterStream,
     /// The bytes written by class, over all boots.
     bytes_written_by_class: BTreeMap<&'static str, u64>,
     io_faults: IoFaults,
@@ -62,7 +62,7 @@ impl Disk {
         Disk {
             host,
             files: Files::new(capacity),
-            page_cache: DirtyPageTracker::new(params),
+            dirty_pages: DirtyPageTracker::new(params),
             io_faults: IoFaults::new(host),
             ..Disk::default()
         }
@@ -86,7 +86,7 @@ impl Disk {
         let describe = |path: String| {
             let file = self.files.find(&path)?;
             let durable = self.files.durable_len(&path);
-            Some((path, self.files.len(file), durable, self.page_cache.dirty(file)))
+            Some((path, self.files.len(file), durable, self.dirty_pages.dirty(file)))
         };
         self.files.list("").into_iter().filter_map(describe).collect()
     }
@@ -113,7 +113,7 @@ impl Disk {
 
     pub fn remove(&mut self, path: &str) -> Result<()> {
         if let Some(file) = self.files.find(path) {
-            self.page_cache.forget(file);
+            self.dirty_pages.forget(file);
         }
         self.files.remove(path)
     }
@@ -137,7 +137,7 @@ impl Disk {
         self.io_faults.check_write(env, &self.files, file)?;
         let changes = usize::from(!data.is_empty());
         let offset = self.files.append(file, data)?;
-        self.io_faults.maybe_divert_write(env, &mut self.files, file, changes);
+        self.io_faults.maybe_lose_or_misdirect(env, &mut self.files, file, changes);
         Ok((file, OpOutput::Number(offset)))
     }
 
@@ -152,13 +152,14 @@ impl Disk {
         self.io_faults.check_write(env, &self.files, file)?;
         self.files.write_at(file, extents)?;
         let changes = extents.iter().filter(|(_, data)| !data.is_empty()).count();
-        self.io_faults.maybe_divert_write(env, &mut self.files, file, changes);
+        self.io_faults.maybe_lose_or_misdirect(env, &mut self.files, file, changes);
         Ok((file, OpOutput::Unit))
     }
 
     pub(super) fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
-        env.faults
-            .count_effect(self.capacity_limits.latest().filter(|_| kind == ErrorKind::StorageFull));
+        env.faults.count_effect(
+            self.capacity_limits.latest_entry().filter(|_| kind == ErrorKind::StorageFull),
+        );
     }
 
     /// Returns the file if a read of this range succeeds.
@@ -170,7 +171,7 @@ impl Disk {
         len: u64,
     ) -> Result<FileNo> {
         let file = self.resolve_handle(handle)?;
-        if let Some(plan_entry) = self.files.unreadable(file, offset, len) {
+        if let Some(plan_entry) = self.files.unreadable_cause(file, offset, len) {
             env.faults.add_effects(plan_entry, 1);
             self.losses.note_corrupt_read();
             env.add_to_digest("bad_sector", env.hosts.rng_key(self.host), file);
@@ -205,7 +206,12 @@ impl Disk {
 
     /// Samples the random number that determines the duration of an fsync.
     pub(super) fn sample_fsync_jitter(&mut self, env: &Env) -> u64 {
-        self.fsync_jitter.sample(&env.draws, "disk", env.hosts.rng_key(self.host), env.now())
+        self.fsync_jitter_stream.sample(
+            &env.rng_streams,
+            "disk",
+            env.hosts.rng_key(self.host),
+            env.now(),
+        )
     }
 
     pub(super) fn begin_fsync(&mut self, file: FileNo) -> SyncMark {
@@ -246,24 +252,24 @@ impl Disk {
     ) -> bool {
         self.cached_files.insert(file);
         *self.bytes_written_by_class.entry(class.0).or_default() += bytes;
-        self.page_cache.wrote(env.now(), file, bytes);
+        self.dirty_pages.wrote(env.now(), file, bytes);
         self.arm_writeback(env);
-        self.page_cache.bytes_over_limit().is_some()
+        self.dirty_pages.bytes_over_limit().is_some()
     }
 
     /// Hands the file's dirty bytes to a device job. Returns how many there are.
     pub(super) fn take_dirty_bytes(&mut self, file: FileNo) -> u64 {
-        self.page_cache.start_writeback(file)
+        self.dirty_pages.start_writeback(file)
     }
 
     /// Records that a job with bytes from [`Disk::take_dirty_bytes`] has finished or was dropped.
     pub(super) fn end_device_write(&mut self, file: FileNo, bytes: u64) {
-        self.page_cache.finish_writeback(file, bytes);
+        self.dirty_pages.finish_writeback(file, bytes);
     }
 
     pub(super) fn arm_writeback(&mut self, env: &mut Env) {
         if !self.writeback_armed
-            && let Some(at) = self.page_cache.writeback_next(env.now())
+            && let Some(at) = self.dirty_pages.next_writeback_time(env.now())
         {
             self.writeback_armed = true;
             env.scheduler.schedule(at, ScheduledEvent::Writeback(self.host));
@@ -274,11 +280,11 @@ impl Disk {
     /// again.
     pub(super) fn take_due_writeback(&mut self, env: &mut Env) -> Option<(FileNo, u64)> {
         self.writeback_armed = false;
-        let Some(file) = self.page_cache.writeback_due(env.now()) else {
+        let Some(file) = self.dirty_pages.file_due_for_writeback(env.now()) else {
             self.arm_writeback(env);
             return None;
         };
-        Some((file, self.page_cache.start_writeback(file)))
+        Some((file, self.dirty_pages.start_writeback(file)))
     }
 }
 
@@ -288,7 +294,7 @@ impl Disk {
         self.losses.clear_corrupt_read();
     }
 
-    pub(super) fn end_process(&mut self) {
+    pub(super) fn close_all_files(&mut self) {
         self.open_files.clear();
     }
 
@@ -307,11 +313,11 @@ impl Disk {
         exact: Option<&[Survivor]>,
         tearing: Option<TornWriteParams>,
     ) -> PowerLossOutcome {
-        self.page_cache.clear();
+        self.dirty_pages.clear();
         self.cached_files.clear();
         self.files.complete_lying_fsyncs(env.now());
         let identity = env.hosts.rng_key(self.host);
-        let streams = env.draws;
+        let streams = env.rng_streams;
         let mut torn_sectors = 0;
         let mut outcomes = tearing
             .map(|t| (t.sector_bytes, t.sector_sampler(streams, identity, &mut torn_sectors)));
@@ -354,7 +360,7 @@ impl Disk {
     }
 
     /// Replaces all files with `files`, or wipes the disk if it is `None`.
-    pub(in crate::world) fn replace_or_wipe(&mut self, env: &mut Env, files: Option<Files>) {
+    pub(in crate::world) fn replace_files_or_wipe(&mut self, env: &mut Env, files: Option<Files>) {
         self.losses.note_disk_replaced();
         match files {
             Some(files) => self.files.replace(files),
@@ -394,20 +400,20 @@ impl Disk {
         self.io_faults.end(&mut self.files, plan_entry);
     }
 
-    pub fn begin_wipe(&mut self, plan_entry: usize) {
+    pub fn mark_wipe_active(&mut self, plan_entry: usize) {
         self.active_wipes.put(plan_entry, ());
     }
 
     /// Ends a wipe. Returns whether the plan entry had wiped this disk.
-    pub fn end_wipe(&mut self, plan_entry: usize) -> bool {
+    pub fn clear_active_wipe(&mut self, plan_entry: usize) -> bool {
         self.active_wipes.take(plan_entry).is_some()
     }
 
-    pub fn back_up(&mut self, plan_entry: usize) {
+    pub fn save_backup(&mut self, plan_entry: usize) {
         self.backups.push((plan_entry, self.files.durable_copy()));
     }
 
-    pub fn take_backup(&mut self, plan_entry: usize) -> Option<Files> {
+    pub fn remove_backup(&mut self, plan_entry: usize) -> Option<Files> {
         let index = self.backups.iter().position(|(owner, _)| *owner == plan_entry)?;
         Some(self.backups.remove(index).1)
     }

@@ -90,7 +90,7 @@ struct IoFault {
     path_prefix: String,
     kind: IoFaultKind,
     /// For `Episodes`: when the current period ends, and its slowdown factor.
-    current_episode: (Time, u64),
+    episode_end_and_factor: (Time, u64),
 }
 
 impl IoFault {
@@ -98,14 +98,16 @@ impl IoFault {
     /// not on the workload.
     fn slowdown_at(&mut self, now: Time) -> u64 {
         let IoFaultKind::Episodes { factor, slow_ns, well_ns } = self.kind else { return 1 };
-        while self.current_episode.0 <= now {
-            let slow = self.current_episode.1 == 1;
+        while self.episode_end_and_factor.0 <= now {
+            let slow = self.episode_end_and_factor.1 == 1;
             let slowdown = if slow { self.rng.between(factor.0, factor.1) } else { 1 };
             let max_ns = if slow { slow_ns } else { well_ns };
-            self.current_episode =
-                (self.current_episode.0 + self.rng.between(max_ns / 10, max_ns).max(1), slowdown);
+            self.episode_end_and_factor = (
+                self.episode_end_and_factor.0 + self.rng.between(max_ns / 10, max_ns).max(1),
+                slowdown,
+            );
         }
-        self.current_episode.1
+        self.episode_end_and_factor.1
     }
 }
 
@@ -139,16 +141,16 @@ impl IoFaults {
         prefix: &str,
         kind: IoFaultKind,
     ) {
-        let rng = env.draws.stream("astray", rng_key, env.hosts.rng_key(self.host));
+        let rng = env.rng_streams.stream("astray", rng_key, env.hosts.rng_key(self.host));
         // A normal period ends now, so `Episodes` begins with a slow one.
-        let current_episode = (env.now(), 1);
+        let episode_end_and_factor = (env.now(), 1);
         self.faults.push(IoFault {
             plan_entry,
             rng_key,
             rng,
             path_prefix: prefix.to_string(),
             kind,
-            current_episode,
+            episode_end_and_factor,
         });
     }
 
@@ -189,7 +191,7 @@ impl IoFaults {
         let path = files.name(file).unwrap_or("");
         self.faults.iter().filter(|fault| path.starts_with(&fault.path_prefix)).find_map(|fault| {
             let fraction = fraction(fault.kind)?;
-            let mut rng = env.draws.stream(
+            let mut rng = env.rng_streams.stream(
                 "astray_io",
                 hash_pair(fault.rng_key, identity),
                 ms << 24 | ordinal,
@@ -232,7 +234,7 @@ impl IoFaults {
     }
 
     /// May lose or misdirect the `changes` extents that were just written to the file.
-    pub fn maybe_divert_write(
+    pub fn maybe_lose_or_misdirect(
         &mut self,
         env: &mut Env,
         files: &mut Files,

@@ -31,7 +31,7 @@ use disk::Disk;
 pub use io_faults::IoFaultKind;
 use locks::FileLocks;
 pub(crate) use tearing::TornWriteParams;
-use volumes::Volumes;
+use volumes::DeviceTable;
 
 /// The disks and devices of all hosts.
 #[derive(Default)]
@@ -39,7 +39,7 @@ pub(crate) struct Storage {
     params: DiskParams,
     /// Indexed by host.
     disks: Vec<Disk>,
-    volumes: Volumes,
+    device_table: DeviceTable,
     locks: FileLocks,
     /// The last id of a file handle or a device job.
     last_handle_or_job_id: u64,
@@ -60,7 +60,7 @@ impl Storage {
         };
         let disk = |host| Disk::new(host, hardware.disk_capacity, &params);
         let disks = (0..env.hosts.len()).map(disk).collect();
-        Storage { params, disks, volumes: Volumes::new(env), ..Storage::default() }
+        Storage { params, disks, device_table: DeviceTable::new(env), ..Storage::default() }
     }
 
     pub fn disk(&self, host: usize) -> &Disk {
@@ -73,8 +73,8 @@ impl Storage {
 
     /// The host's first device, which is the one that faults stall and slow.
     pub fn first_device_mut(&mut self, host: usize) -> &mut BlockDevice {
-        let device = self.volumes.first_device(host);
-        &mut self.volumes[device]
+        let device = self.device_table.first_device(host);
+        &mut self.device_table[device]
     }
 
     /// The bytes that all files hold in the simulator's memory.
@@ -94,7 +94,7 @@ impl Storage {
         }
         let file = self.disks[host].open(path, mode, self.last_handle_or_job_id + 1)?;
         let handle = self.next_handle_or_job_id();
-        self.volumes.assign_device(host, path, file);
+        self.device_table.assign_device(host, path, file);
         if wants_lock {
             self.locks.lock(host, path, handle);
         }
@@ -124,7 +124,7 @@ impl Storage {
     ) -> Ticket {
         let bytes = data.len();
         let outcome = self.disks[host].append(env, handle, data);
-        self.finish_write(env, host, outcome, bytes, class)
+        self.schedule_write_completion(env, host, outcome, bytes, class)
     }
 
     pub fn submit_write(
@@ -137,12 +137,12 @@ impl Storage {
     ) -> Ticket {
         let bytes = extents.iter().map(|(_, data)| data.len()).sum();
         let outcome = self.disks[host].write_at(env, handle, extents);
-        self.finish_write(env, host, outcome, bytes, class)
+        self.schedule_write_completion(env, host, outcome, bytes, class)
     }
 
     /// Makes the writer wait for the copy into the page cache, or for the device if the cache is
     /// over its dirty limit.
-    fn finish_write(
+    fn schedule_write_completion(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -155,7 +155,7 @@ impl Storage {
             Ok(written) => written,
             Err(error) => {
                 disk.count_failed_write(env, error.kind());
-                return env.scheduler.completed_request(host, Err(error));
+                return env.scheduler.open_completed_request(host, Err(error));
             }
         };
         env.add_to_digest("write", file, bytes);
@@ -189,7 +189,7 @@ impl Storage {
         let disk = &mut self.disks[host];
         let file = match disk.check_read(env, handle, offset, len) {
             Ok(file) => file,
-            Err(error) => return env.scheduler.completed_request(host, Err(error)),
+            Err(error) => return env.scheduler.open_completed_request(host, Err(error)),
         };
         let bytes = disk.files().len(file).saturating_sub(offset).min(len);
         let cached = !direct && disk.is_cached(file);
@@ -214,7 +214,7 @@ impl Storage {
         let disk = &mut self.disks[host];
         let file = match disk.resolve_handle(handle) {
             Ok(file) => file,
-            Err(error) => return env.scheduler.completed_request(host, Err(error)),
+            Err(error) => return env.scheduler.open_completed_request(host, Err(error)),
         };
         let sample = disk.sample_fsync_jitter(env);
         let mark = disk.begin_fsync(file);
@@ -250,19 +250,19 @@ impl Storage {
     fn submit_job(&mut self, env: &mut Env, class: &'static str, demand_ns: Time, job: DeviceJob) {
         let demand_ns = self.disks[job.host].apply_slowdown(env, demand_ns);
         let id = self.next_handle_or_job_id();
-        let device = self.volumes.device_of_file(job.host, job.file);
-        self.volumes[device].submit(env, id, class, demand_ns, job);
+        let device = self.device_table.device_of_file(job.host, job.file);
+        self.device_table[device].submit(env, id, class, demand_ns, job);
         self.advance_device(env, device);
     }
 
     /// Completes the jobs that the device has finished by now, and schedules its next event.
     pub(super) fn advance_device(&mut self, env: &mut Env, device: usize) {
-        for id in self.volumes[device].advance(env.now()) {
-            if let Some(job) = self.volumes[device].take_job(id) {
+        for id in self.device_table[device].advance(env.now()) {
+            if let Some(job) = self.device_table[device].take_job(id) {
                 self.finish_job(env, job);
             }
         }
-        self.volumes[device].schedule_next_event(env, device);
+        self.device_table[device].schedule_next_event(env, device);
     }
 
     fn finish_job(
@@ -308,13 +308,13 @@ impl Storage {
     /// Closes a process's files and drops its device jobs. The data that those jobs were writing
     /// never becomes durable.
     pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
-        self.disks[host].end_process();
+        self.disks[host].close_all_files();
         self.locks.unlock_all(host);
-        for device in self.volumes.devices_of_host(host) {
+        for device in self.device_table.devices_of_host(host) {
             // A job that has finished by now takes effect, even if the process dies at this
             // instant.
             self.advance_device(env, device);
-            for job in self.volumes[device].drop_jobs_of_host(env.now(), host) {
+            for job in self.device_table[device].drop_jobs_of_host(env.now(), host) {
                 self.disks[host].end_device_write(job.file, job.dirty_bytes);
             }
             self.advance_device(env, device);
@@ -324,7 +324,7 @@ impl Storage {
     /// Undoes one [`BlockDevice::stall`] of the host's first device.
     pub fn unstall(&mut self, env: &mut Env, host: usize) {
         if self.first_device_mut(host).unstall(env, host) {
-            self.advance_device(env, self.volumes.first_device(host));
+            self.advance_device(env, self.device_table.first_device(host));
         }
     }
 
@@ -338,6 +338,6 @@ impl Storage {
         factor: Option<u64>,
     ) {
         self.first_device_mut(host).set_slowdown(env, plan_entry, factor);
-        self.advance_device(env, self.volumes.first_device(host));
+        self.advance_device(env, self.device_table.first_device(host));
     }
 }

@@ -11,12 +11,12 @@ use std::ops::{Index, IndexMut};
 
 use super::device::BlockDevice;
 use crate::model::files::FileNo;
-use crate::profile::Devices;
+use crate::profile::DeviceSharing;
 use crate::world::env::Env;
 
 /// All devices, by index.
 #[derive(Default)]
-pub(super) struct Volumes {
+pub(super) struct DeviceTable {
     devices: Vec<BlockDevice>,
     lanes_per_device: u64,
     /// The first device of each host.
@@ -39,12 +39,14 @@ pub(super) fn check_same_volume(from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-impl Volumes {
-    pub fn new(env: &Env) -> Volumes {
+impl DeviceTable {
+    pub fn new(env: &Env) -> DeviceTable {
         let hardware = &env.profile.hardware;
-        let mut volumes = Volumes { lanes_per_device: hardware.disk_lanes, ..Volumes::default() };
+        let mut volumes =
+            DeviceTable { lanes_per_device: hardware.disk_lanes, ..DeviceTable::default() };
         for host in 0..env.hosts.len() {
-            let is_shared = hardware.disk_devices == Devices::Shared && env.hosts.is_node(host);
+            let is_shared =
+                hardware.disk_devices == DeviceSharing::Shared && env.hosts.is_node(host);
             if host == 0 || !is_shared {
                 volumes.devices.push(BlockDevice::new(volumes.lanes_per_device));
             }
@@ -80,7 +82,7 @@ impl Volumes {
     }
 }
 
-impl Index<usize> for Volumes {
+impl Index<usize> for DeviceTable {
     type Output = BlockDevice;
 
     fn index(&self, device: usize) -> &BlockDevice {
@@ -88,7 +90,7 @@ impl Index<usize> for Volumes {
     }
 }
 
-impl IndexMut<usize> for Volumes {
+impl IndexMut<usize> for DeviceTable {
     fn index_mut(&mut self, device: usize) -> &mut BlockDevice {
         &mut self.devices[device]
     }

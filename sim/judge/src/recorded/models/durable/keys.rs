@@ -39,7 +39,7 @@ impl<'a> DurabilityChecker<'a> {
     pub(super) fn check_keys(&mut self) -> Result<(), String> {
         let mut keys = AccessesByKey::new();
         for (i, view) in self.views.iter().enumerate() {
-            match self.case.model {
+            match self.history.model {
                 Model::MultiRegister | Model::RwRegister | Model::ListAppend => {
                     self.expand_transaction(i, &mut keys)?;
                 }
@@ -61,17 +61,17 @@ impl<'a> DurabilityChecker<'a> {
 
     fn expand_operation(&self, i: usize, key: &mut KeyAccesses<'a>) -> Result<(), String> {
         let view = &self.views[i];
-        let action = match (self.case.model, view.f()) {
+        let action = match (self.history.model, view.f()) {
             (Model::Set, "add" | "broadcast") => Action::Append(Datum::Absent, None),
             (Model::Set, "read") => Action::Read(None),
             (Model::Set, _) => return view.unsupported_op_error("add, read"),
-            _ => registers::to_register_op(self.case, view)?.action,
+            _ => registers::to_register_op(self.history, view)?.action,
         };
         match action {
             _ if view.status == Status::Fail => {}
-            Action::Read(_) if view.op.is_final && counts::is_read(self.case, view) => {
+            Action::Read(_) if view.op.is_final && counts::is_read(self.history, view) => {
                 let is_list = matches!(view.output, None | Some(Datum::List(_) | Datum::Absent));
-                if self.case.model == Model::Set && !is_list {
+                if self.history.model == Model::Set && !is_list {
                     return Err(view
                         .op
                         .invalid_op_error("expected the elements of the set as a list"));
@@ -89,13 +89,13 @@ impl<'a> DurabilityChecker<'a> {
 
     fn expand_transaction(&self, i: usize, keys: &mut AccessesByKey<'a>) -> Result<(), String> {
         let view = &self.views[i];
-        let appends = self.case.model == Model::ListAppend;
+        let appends = self.history.model == Model::ListAppend;
         let steps =
             txn::parse_micro_ops(view, if appends { &["append"] } else { &["w", "write"] })?;
         for step in steps.into_iter().filter(|_| view.status != Status::Fail) {
             let key = keys.entry(Some(step.key)).or_default();
             let wrote = key.writes.last().is_some_and(|(op, _)| *op == i);
-            let is_wildcard = self.case.options.nil_reads_any && *step.value == Datum::Absent;
+            let is_wildcard = self.history.options.nil_reads_any && *step.value == Datum::Absent;
             if step.is_write && appends {
                 key.appends.push((i, step.value));
             } else if step.is_write {
@@ -124,7 +124,7 @@ impl<'a> DurabilityChecker<'a> {
         let index = OverwriteIndex::new(&self.precedence, &acknowledged, &reads);
         let mut by_value: BTreeMap<&Datum, Vec<KeyAccess<'_>>> = BTreeMap::new();
         writes.iter().for_each(|write| by_value.entry(write.1).or_default().push(*write));
-        let lists = matches!(self.case.model, Model::Set | Model::Log | Model::ListAppend);
+        let lists = matches!(self.history.model, Model::Set | Model::Log | Model::ListAppend);
         let has_appends = lists || !appends.is_empty();
         let mut covered = index.ancestor_writes(&reads);
         let mut stale = Vec::new();
@@ -138,7 +138,7 @@ impl<'a> DurabilityChecker<'a> {
                 pool.iter().rev().filter(|(write, value)| *write != read_op && explains(value));
             let sources = sources.map(|(write, _)| *write);
             let horizon = index.preceding_writes(read_op);
-            let initial = explains(self.case.initial_value(key));
+            let initial = explains(self.history.initial_value(key));
             if let Some(write) = sources.clone().find(|op| !index.is_overwritten(*op, &horizon)) {
                 covered.insert(write);
             } else if !initial || horizon.latest_start.is_some() {
@@ -150,7 +150,7 @@ impl<'a> DurabilityChecker<'a> {
         covered.extend(
             acknowledged.iter().filter(|op| Some(self.precedence.completed_at[**op]) < last_read),
         );
-        self.record_coverage_of_all(acknowledged.iter().copied(), &covered);
+        self.record_coverage_of_each(acknowledged.iter().copied(), &covered);
         for (StaleRead { read_op, source_write }, found, initial) in stale {
             let follows =
                 |write: usize| source_write.is_none_or(|op| self.precedence.precedes(op, write));
@@ -177,7 +177,7 @@ impl<'a> DurabilityChecker<'a> {
     /// never appended.
     fn check_appends(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
         let KeyAccesses { writes, appends, final_reads } = accesses;
-        let is_set = self.case.model == Model::Set;
+        let is_set = self.history.model == Model::Set;
         let mut covered = BTreeSet::new();
         for &(read, found) in final_reads {
             let mut overwrites: Vec<usize> = Vec::new();
@@ -221,7 +221,7 @@ impl<'a> DurabilityChecker<'a> {
                 self.check_elements(key, (read, found), appends);
             }
         }
-        self.record_coverage_of_all(appends.iter().map(|(op, _)| *op), &covered);
+        self.record_coverage_of_each(appends.iter().map(|(op, _)| *op), &covered);
     }
 
     /// Each element that a final read found is initial or was appended.
@@ -232,7 +232,7 @@ impl<'a> DurabilityChecker<'a> {
         appends: &[KeyAccess<'_>],
     ) {
         let (read, found) = access;
-        let init = self.case.initial_value(key);
+        let init = self.history.initial_value(key);
         let appended = appends.iter().filter(|(append, _)| self.may_be_visible_to(*append, read));
         let known: BTreeSet<&Datum> =
             appended.map(|(_, value)| *value).chain(collection_items(init)).chain([init]).collect();

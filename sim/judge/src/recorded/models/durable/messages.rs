@@ -24,7 +24,7 @@ struct QueueOps<'a> {
     /// How many messages indeterminate dequeues and drains may have taken.
     max_indeterminate_taken: usize,
     /// How many of those are single dequeues before the final reads, which any fault may interrupt.
-    interrupted_dequeues: usize,
+    interrupted_dequeue_count: usize,
 }
 
 impl<'a> DurabilityChecker<'a> {
@@ -36,7 +36,7 @@ impl<'a> DurabilityChecker<'a> {
                 ("enqueue", _) => log.enqueues.push(i),
                 ("dequeue", None) => {
                     log.max_indeterminate_taken = log.max_indeterminate_taken.saturating_add(1);
-                    log.interrupted_dequeues += usize::from(!view.op.is_final);
+                    log.interrupted_dequeue_count += usize::from(!view.op.is_final);
                 }
                 ("drain", None) => log.max_indeterminate_taken = usize::MAX,
                 ("dequeue", Some(Datum::Absent)) => {
@@ -62,7 +62,7 @@ impl<'a> DurabilityChecker<'a> {
             deliveries,
             emptying_final_reads,
             max_indeterminate_taken,
-            interrupted_dequeues,
+            interrupted_dequeue_count,
         } = self.collect_queue_ops()?;
         let mut first_call = BTreeMap::new();
         for enqueue in enqueues.iter().map(|i| &self.views[*i]) {
@@ -103,7 +103,7 @@ impl<'a> DurabilityChecker<'a> {
             self.outcome
                 .add_remark("undelivered values that an indeterminate dequeue may have taken");
         }
-        if excused.len() > interrupted_dequeues {
+        if excused.len() > interrupted_dequeue_count {
             // One failed attempt at reading back would otherwise excuse the loss of the whole
             // queue.
             self.outcome.is_inconclusive = true;
