@@ -10,30 +10,32 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 
-/// When the primary crashes, relative to the client's start, and how long it stays down.
-pub const CRASH: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(100));
-const THINK: Duration = Duration::from_millis(1);
+/// When the primary crashes, relative to the client's start.
+pub const PRIMARY_CRASH_AT: Duration = Duration::from_millis(500);
+/// How long the primary stays down.
+pub const PRIMARY_DOWNTIME: Duration = Duration::from_millis(100);
+const THINK_TIME: Duration = Duration::from_millis(1);
 /// The timeout for connecting, and for a request.
-const PATIENCE: Duration = Duration::from_millis(100);
+const NETWORK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A simulated host.
-pub trait Machine: Clone + Send + Sync + 'static {
+pub trait SimHost: Clone + Send + Sync + 'static {
     /// A connection.
-    type Line: Line;
+    type Connection: Connection;
     /// A listening socket.
-    type Door: Send + Sync;
+    type Listener: Send + Sync;
 
-    fn sleep(&self, span: Duration) -> impl Future<Output = ()> + Send;
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send;
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
-    fn listen(&self) -> impl Future<Output = Self::Door> + Send;
-    fn accept(door: &Self::Door) -> impl Future<Output = Option<Self::Line>> + Send;
-    fn dial(&self, node: usize) -> impl Future<Output = Option<Self::Line>> + Send;
+    fn listen(&self) -> impl Future<Output = Self::Listener> + Send;
+    fn accept(listener: &Self::Listener) -> impl Future<Output = Option<Self::Connection>> + Send;
+    fn connect(&self, node: usize) -> impl Future<Output = Option<Self::Connection>> + Send;
     /// Reports an acknowledged put to the simulator's checks, if it has any.
-    fn acked(&self, _put: u64) {}
+    fn report_ack(&self, _put_id: u64) {}
 }
 
 /// A connection. Its methods return `None` once it is broken.
-pub trait Line: Send + 'static {
+pub trait Connection: Send + 'static {
     fn send(&mut self, number: u64) -> impl Future<Output = Option<()>> + Send;
     fn receive(&mut self) -> impl Future<Output = Option<u64>> + Send;
 }
@@ -43,129 +45,134 @@ pub enum Job {
     Timers,
     RoundTrips,
     IdleTasks,
-    Nothing,
+    StartupTeardown,
     /// A primary and a backup: node 0 acknowledges a put once node 1 has received it.
-    Pair,
+    PrimaryBackup,
 }
 
 impl Job {
-    pub fn nodes(self) -> usize {
+    pub fn node_count(self) -> usize {
         match self {
-            Job::Nothing => 5,
-            Job::Pair => 2,
+            Job::StartupTeardown => 5,
+            Job::PrimaryBackup => 2,
             _ => 1,
         }
     }
 
     /// The number of operations that the client must complete.
-    pub fn count(self) -> u64 {
+    pub fn op_count(self) -> u64 {
         match self {
             Job::Timers | Job::RoundTrips => 10_000,
-            Job::IdleTasks | Job::Pair => 1_000,
-            Job::Nothing => 1,
+            Job::IdleTasks | Job::PrimaryBackup => 1_000,
+            Job::StartupTeardown => 1,
         }
     }
 
     /// Runs a node, which echoes each number that it receives.
-    pub async fn node<M: Machine>(self, machine: M, number: usize) {
-        let door = machine.listen().await;
-        while let Some(mut line) = M::accept(&door).await {
-            let own = machine.clone();
+    pub async fn run_node<Host: SimHost>(self, host: Host, node_index: usize) {
+        let listener = host.listen().await;
+        while let Some(mut connection) = Host::accept(&listener).await {
+            let task_host = host.clone();
             let serve = async move {
-                let is_primary = self == Job::Pair && number == 0;
-                let mut backup = if is_primary { Some(reach(&own, 1).await) } else { None };
+                let is_primary = self == Job::PrimaryBackup && node_index == 0;
+                let mut backup =
+                    if is_primary { Some(connect_with_retry(&task_host, 1).await) } else { None };
                 loop {
-                    let mut put = line.receive().await?;
+                    let mut put = connection.receive().await?;
                     if let Some(backup) = &mut backup {
-                        put = exchange(backup, put).await?;
+                        put = round_trip(backup, put).await?;
                     }
-                    line.send(put).await?;
+                    connection.send(put).await?;
                 }
             };
-            machine.spawn(async {
+            host.spawn(async {
                 let _: Option<()> = serve.await;
             });
         }
     }
 
-    /// Runs the client, which counts its completed operations in `done`.
-    pub async fn client<M: Machine>(self, machine: M, done: Arc<AtomicU64>) {
+    /// Runs the client, which counts its completed operations in `completed_ops`.
+    pub async fn run_client<Host: SimHost>(self, host: Host, completed_ops: Arc<AtomicU64>) {
         match self {
-            Job::Nothing => done.store(1, Relaxed),
+            Job::StartupTeardown => completed_ops.store(1, Relaxed),
             Job::Timers => {
-                for count in 1..=self.count() {
-                    machine.sleep(THINK).await;
-                    done.store(count, Relaxed);
+                for count in 1..=self.op_count() {
+                    host.sleep(THINK_TIME).await;
+                    completed_ops.store(count, Relaxed);
                 }
             }
             Job::RoundTrips => {
-                let mut line = reach(&machine, 0).await;
-                for count in 1..=self.count() {
-                    done.store(
-                        exchange(&mut line, count).await.expect("the node responds"),
+                let mut connection = connect_with_retry(&host, 0).await;
+                for count in 1..=self.op_count() {
+                    completed_ops.store(
+                        round_trip(&mut connection, count).await.expect("the node responds"),
                         Relaxed,
                     );
                 }
             }
             Job::IdleTasks => {
-                for _ in 0..self.count() {
-                    let own = machine.clone();
-                    let done = done.clone();
-                    machine.spawn(async move {
-                        own.sleep(Duration::from_secs(1)).await;
-                        done.fetch_add(1, Relaxed);
+                for _ in 0..self.op_count() {
+                    let task_host = host.clone();
+                    let completed_ops = completed_ops.clone();
+                    host.spawn(async move {
+                        task_host.sleep(Duration::from_secs(1)).await;
+                        completed_ops.fetch_add(1, Relaxed);
                     });
                 }
-                machine.sleep(Duration::from_millis(1010)).await;
+                host.sleep(Duration::from_millis(1010)).await;
             }
-            Job::Pair => done.store(puts(&machine, self.count()).await, Relaxed),
+            Job::PrimaryBackup => {
+                completed_ops.store(put_through_crash(&host, self.op_count()).await, Relaxed)
+            }
         }
     }
 }
 
 /// Sends puts until `count` are acknowledged, and returns that number. Returns 0 if no put failed,
 /// since the client then did not experience the crash.
-async fn puts(machine: &impl Machine, count: u64) -> u64 {
-    let mut line = reach(machine, 0).await;
-    let mut broken = false;
+async fn put_through_crash(host: &impl SimHost, count: u64) -> u64 {
+    let mut connection = connect_with_retry(host, 0).await;
+    let mut saw_failure = false;
     let mut put = 0;
     while put < count {
-        if within(machine, exchange(&mut line, put)).await == Some(put) {
-            machine.acked(put);
+        if with_timeout(host, round_trip(&mut connection, put)).await == Some(put) {
+            host.report_ack(put);
             put += 1;
-            machine.sleep(THINK).await;
+            host.sleep(THINK_TIME).await;
         } else {
-            (line, broken) = (reach(machine, 0).await, true);
+            (connection, saw_failure) = (connect_with_retry(host, 0).await, true);
         }
     }
-    if broken { put } else { 0 }
+    if saw_failure { put } else { 0 }
 }
 
-async fn exchange(line: &mut impl Line, number: u64) -> Option<u64> {
-    line.send(number).await?;
-    line.receive().await
+async fn round_trip(connection: &mut impl Connection, number: u64) -> Option<u64> {
+    connection.send(number).await?;
+    connection.receive().await
 }
 
-async fn reach<M: Machine>(machine: &M, node: usize) -> M::Line {
+async fn connect_with_retry<Host: SimHost>(host: &Host, node: usize) -> Host::Connection {
     loop {
-        match within(machine, machine.dial(node)).await {
-            Some(line) => return line,
-            None => machine.sleep(10 * THINK).await,
+        match with_timeout(host, host.connect(node)).await {
+            Some(connection) => return connection,
+            None => host.sleep(10 * THINK_TIME).await,
         }
     }
 }
 
-async fn within<T>(machine: &impl Machine, work: impl Future<Output = Option<T>>) -> Option<T> {
-    match select(pin!(work), pin!(machine.sleep(PATIENCE))).await {
+async fn with_timeout<T>(host: &impl SimHost, work: impl Future<Output = Option<T>>) -> Option<T> {
+    match select(pin!(work), pin!(host.sleep(NETWORK_TIMEOUT))).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right(_) => None,
     }
 }
 
-/// Adapts a stream with tokio's I/O traits to [`Line`].
-pub struct Stream<S>(pub S);
+/// Adapts a stream with tokio's I/O traits to [`Connection`].
+pub struct TokioConnection<Stream>(pub Stream);
 
-impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static> Line for Stream<S> {
+impl<Stream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static> Connection
+    for TokioConnection<Stream>
+{
     async fn send(&mut self, number: u64) -> Option<()> {
         use tokio::io::AsyncWriteExt;
         self.0.write_u64(number).await.ok()?;

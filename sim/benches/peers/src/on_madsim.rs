@@ -11,21 +11,21 @@ use std::time::Duration;
 use madsim::net::{TcpListener, TcpStream};
 use madsim::runtime::{Handle, Runtime};
 
-use crate::jobs::{CRASH, Job, Machine, Stream};
+use crate::jobs::{Job, PRIMARY_CRASH_AT, PRIMARY_DOWNTIME, SimHost, TokioConnection};
 
 #[derive(Clone)]
-struct Madsim;
+struct MadsimHost;
 
-fn ip(node: usize) -> Ipv4Addr {
+fn node_ip(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, node as u8 + 1)
 }
 
-impl Machine for Madsim {
-    type Line = Stream<TcpStream>;
-    type Door = TcpListener;
+impl SimHost for MadsimHost {
+    type Connection = TokioConnection<TcpStream>;
+    type Listener = TcpListener;
 
-    fn sleep(&self, span: Duration) -> impl Future<Output = ()> + Send {
-        madsim::time::sleep(span)
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        madsim::time::sleep(duration)
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -36,33 +36,36 @@ impl Machine for Madsim {
         TcpListener::bind((Ipv4Addr::UNSPECIFIED, 1)).await.expect("the port is free")
     }
 
-    async fn accept(door: &TcpListener) -> Option<Self::Line> {
-        Some(Stream(door.accept().await.ok()?.0))
+    async fn accept(listener: &TcpListener) -> Option<Self::Connection> {
+        Some(TokioConnection(listener.accept().await.ok()?.0))
     }
 
-    async fn dial(&self, node: usize) -> Option<Self::Line> {
-        TcpStream::connect((ip(node), 1)).await.ok().map(Stream)
+    async fn connect(&self, node: usize) -> Option<Self::Connection> {
+        TcpStream::connect((node_ip(node), 1)).await.ok().map(TokioConnection)
     }
 }
 
 pub fn run(job: Job, seed: u64) -> u64 {
-    let world = move || {
+    let simulate = move || {
         let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
-        let host = |number| runtime.create_node().ip(ip(number).into());
-        let node = |number| host(number).init(move || job.node(Madsim, number)).build().id();
-        let nodes: Vec<_> = (0..job.nodes()).map(node).collect();
-        let done = Arc::new(AtomicU64::new(0));
-        let client = host(job.nodes()).build().spawn(job.client(Madsim, done.clone()));
+        let host = |node_index| runtime.create_node().ip(node_ip(node_index).into());
+        let node = |node_index| {
+            host(node_index).init(move || job.run_node(MadsimHost, node_index)).build().id()
+        };
+        let nodes: Vec<_> = (0..job.node_count()).map(node).collect();
+        let completed_ops = Arc::new(AtomicU64::new(0));
+        let client =
+            host(job.node_count()).build().spawn(job.run_client(MadsimHost, completed_ops.clone()));
         runtime.block_on(async {
-            if job == Job::Pair {
-                madsim::time::sleep(CRASH.0).await;
+            if job == Job::PrimaryBackup {
+                madsim::time::sleep(PRIMARY_CRASH_AT).await;
                 Handle::current().kill(nodes[0]);
-                madsim::time::sleep(CRASH.1).await;
+                madsim::time::sleep(PRIMARY_DOWNTIME).await;
                 Handle::current().restart(nodes[0]);
             }
             client.await.expect("the client finishes");
         });
-        done.load(Relaxed)
+        completed_ops.load(Relaxed)
     };
-    std::thread::spawn(world).join().expect("no panic")
+    std::thread::spawn(simulate).join().expect("no panic")
 }

@@ -16,57 +16,61 @@ use moonpool_sim::{
     TimeProvider, Workload,
 };
 
-use crate::jobs::{CRASH, Job, Line, Machine};
+use crate::jobs::{Connection, Job, PRIMARY_CRASH_AT, PRIMARY_DOWNTIME, SimHost};
 
 struct TcpStream(<SimNetworkProvider as NetworkProvider>::TcpStream);
 
 #[derive(Clone)]
-struct Moonpool(Arc<Place>);
+struct MoonpoolHost(Arc<HostContext>);
 
-struct Place {
+struct HostContext {
     providers: SimProviders,
-    me: String,
-    nodes: Vec<String>,
+    own_ip: String,
+    node_ips: Vec<String>,
 }
 
-impl Moonpool {
-    fn of(context: &SimContext, is_node: bool) -> Moonpool {
+impl MoonpoolHost {
+    fn from_context(context: &SimContext, is_node: bool) -> MoonpoolHost {
         moonpool_sim::buggify_reset();
         // A node's topology lists only the other nodes.
-        let me = context.my_ip().to_string();
-        let mut nodes = context.topology().all_process_ips().to_vec();
-        nodes.extend(is_node.then(|| me.clone()));
-        nodes.sort();
-        Moonpool(Arc::new(Place { providers: context.providers().clone(), me, nodes }))
+        let own_ip = context.my_ip().to_string();
+        let mut node_ips = context.topology().all_process_ips().to_vec();
+        node_ips.extend(is_node.then(|| own_ip.clone()));
+        node_ips.sort();
+        MoonpoolHost(Arc::new(HostContext {
+            providers: context.providers().clone(),
+            own_ip,
+            node_ips,
+        }))
     }
 }
 
-impl Machine for Moonpool {
-    type Line = TcpStream;
-    type Door = <SimNetworkProvider as NetworkProvider>::TcpListener;
+impl SimHost for MoonpoolHost {
+    type Connection = TcpStream;
+    type Listener = <SimNetworkProvider as NetworkProvider>::TcpListener;
 
-    async fn sleep(&self, span: Duration) {
-        let _ = self.0.providers.time().sleep(span).await;
+    async fn sleep(&self, duration: Duration) {
+        let _ = self.0.providers.time().sleep(duration).await;
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.0.providers.task().spawn_task("task", task));
     }
 
-    async fn listen(&self) -> Self::Door {
-        self.0.providers.network().bind(&self.0.me).await.expect("the port is free")
+    async fn listen(&self) -> Self::Listener {
+        self.0.providers.network().bind(&self.0.own_ip).await.expect("the port is free")
     }
 
-    async fn accept(door: &Self::Door) -> Option<TcpStream> {
-        Some(TcpStream(door.accept().await.ok()?.0))
+    async fn accept(listener: &Self::Listener) -> Option<TcpStream> {
+        Some(TcpStream(listener.accept().await.ok()?.0))
     }
 
-    async fn dial(&self, node: usize) -> Option<TcpStream> {
-        self.0.providers.network().connect(&self.0.nodes[node]).await.ok().map(TcpStream)
+    async fn connect(&self, node: usize) -> Option<TcpStream> {
+        self.0.providers.network().connect(&self.0.node_ips[node]).await.ok().map(TcpStream)
     }
 }
 
-impl Line for TcpStream {
+impl Connection for TcpStream {
     async fn send(&mut self, number: u64) -> Option<()> {
         self.0.write_all(&number.to_be_bytes()).await.ok()
     }
@@ -85,51 +89,68 @@ impl Process for Job {
     }
 
     async fn run(&mut self, context: &SimContext) -> SimulationResult<()> {
-        let machine = Moonpool::of(context, true);
-        let number =
-            machine.0.nodes.iter().position(|ip| *ip == machine.0.me).expect("this host is a node");
-        self.node(machine, number).await;
+        let host = MoonpoolHost::from_context(context, true);
+        let node_index = host
+            .0
+            .node_ips
+            .iter()
+            .position(|ip| *ip == host.0.own_ip)
+            .expect("this host is a node");
+        self.run_node(host, node_index).await;
         Ok(())
     }
 }
 
-struct Client(Job, Arc<AtomicU64>);
+struct ClientWorkload {
+    job: Job,
+    completed_ops: Arc<AtomicU64>,
+}
 
 #[async_trait]
-impl Workload for Client {
+impl Workload for ClientWorkload {
     fn name(&self) -> &str {
         "client"
     }
 
     async fn run(&mut self, context: &SimContext) -> SimulationResult<()> {
-        self.0.client(Moonpool::of(context, false), self.1.clone()).await;
+        self.job
+            .run_client(MoonpoolHost::from_context(context, false), self.completed_ops.clone())
+            .await;
         Ok(())
     }
 }
 
-struct Crash;
+struct PrimaryCrashInjector;
 
 #[async_trait]
-impl FaultInjector for Crash {
+impl FaultInjector for PrimaryCrashInjector {
     fn name(&self) -> &str {
         "crash"
     }
 
     async fn inject(&mut self, context: &FaultContext) -> SimulationResult<()> {
-        let _ = context.time().sleep(CRASH.0).await;
-        let ms = CRASH.1.as_millis() as usize;
+        let _ = context.time().sleep(PRIMARY_CRASH_AT).await;
+        let downtime_ms = PRIMARY_DOWNTIME.as_millis() as usize;
         let primary = &context.process_ips()[0];
-        context.reboot_with_delays(primary, RebootKind::Crash, &(ms..ms + 1), &(0..1))
+        context.reboot_with_delays(
+            primary,
+            RebootKind::Crash,
+            &(downtime_ms..downtime_ms + 1),
+            &(0..1),
+        )
     }
 }
 
 pub fn run(job: Job, seed: u64) -> u64 {
-    let done = Arc::new(AtomicU64::new(0));
-    let mut world = SimulationBuilder::new().processes(job.nodes(), move || Box::new(job));
-    world = world.workload(Client(job, done.clone())).set_iterations(1).set_debug_seeds(vec![seed]);
-    if job == Job::Pair {
-        world = world.fault(Crash).chaos_duration(Duration::from_secs(1));
+    let completed_ops = Arc::new(AtomicU64::new(0));
+    let mut builder = SimulationBuilder::new().processes(job.node_count(), move || Box::new(job));
+    builder = builder
+        .workload(ClientWorkload { job, completed_ops: completed_ops.clone() })
+        .set_iterations(1)
+        .set_debug_seeds(vec![seed]);
+    if job == Job::PrimaryBackup {
+        builder = builder.fault(PrimaryCrashInjector).chaos_duration(Duration::from_secs(1));
     }
-    assert_eq!(world.run().failed_runs, 0);
-    done.load(Relaxed)
+    assert_eq!(builder.run().failed_runs, 0);
+    completed_ops.load(Relaxed)
 }

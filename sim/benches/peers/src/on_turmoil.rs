@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::jobs::{CRASH, Job, Machine, Stream};
+use crate::jobs::{Job, PRIMARY_CRASH_AT, PRIMARY_DOWNTIME, SimHost, TokioConnection};
 
 #[derive(Clone)]
-struct Turmoil;
+struct TurmoilHost;
 
-impl Machine for Turmoil {
-    type Line = Stream<TcpStream>;
-    type Door = TcpListener;
+impl SimHost for TurmoilHost {
+    type Connection = TokioConnection<TcpStream>;
+    type Listener = TcpListener;
 
-    fn sleep(&self, span: Duration) -> impl Future<Output = ()> + Send {
-        tokio::time::sleep(span)
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        tokio::time::sleep(duration)
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -31,12 +31,12 @@ impl Machine for Turmoil {
         TcpListener::bind((Ipv4Addr::UNSPECIFIED, 1)).await.expect("free")
     }
 
-    async fn accept(door: &TcpListener) -> Option<Self::Line> {
-        Some(Stream(door.accept().await.ok()?.0))
+    async fn accept(listener: &TcpListener) -> Option<Self::Connection> {
+        Some(TokioConnection(listener.accept().await.ok()?.0))
     }
 
-    async fn dial(&self, node: usize) -> Option<Self::Line> {
-        TcpStream::connect((format!("n{node}"), 1)).await.ok().map(Stream)
+    async fn connect(&self, node: usize) -> Option<Self::Connection> {
+        TcpStream::connect((format!("n{node}"), 1)).await.ok().map(TokioConnection)
     }
 }
 
@@ -44,29 +44,29 @@ pub fn run(job: Job, seed: u64) -> u64 {
     let mut builder = turmoil::Builder::new();
     builder.rng_seed(seed).simulation_duration(Duration::from_secs(600));
     let mut sim = builder.max_message_latency(Duration::ZERO).build();
-    for number in 0..job.nodes() {
-        sim.host(format!("n{number}"), move || async move {
-            job.node(Turmoil, number).await;
+    for node_index in 0..job.node_count() {
+        sim.host(format!("n{node_index}"), move || async move {
+            job.run_node(TurmoilHost, node_index).await;
             Ok(())
         });
     }
-    let done = Arc::new(AtomicU64::new(0));
-    let client = job.client(Turmoil, done.clone());
+    let completed_ops = Arc::new(AtomicU64::new(0));
+    let client = job.run_client(TurmoilHost, completed_ops.clone());
     sim.client("client", async {
         client.await;
         Ok(())
     });
-    if job == Job::Pair {
-        let until = |sim: &mut turmoil::Sim<'_>, at| {
+    if job == Job::PrimaryBackup {
+        let step_until = |sim: &mut turmoil::Sim<'_>, at| {
             while sim.elapsed() < at {
                 sim.step().expect("the step succeeds");
             }
         };
-        until(&mut sim, CRASH.0);
+        step_until(&mut sim, PRIMARY_CRASH_AT);
         sim.crash("n0");
-        until(&mut sim, CRASH.0 + CRASH.1);
+        step_until(&mut sim, PRIMARY_CRASH_AT + PRIMARY_DOWNTIME);
         sim.bounce("n0");
     }
     sim.run().expect("the simulation finishes");
-    done.load(Relaxed)
+    completed_ops.load(Relaxed)
 }

@@ -7,38 +7,39 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use host::{Addr, Class, Conn, Host, Listener, Members, Receiver, Sender, Style, Thread};
-use kernel::check::{Check, Fact, Finding, View};
+use host::{Addr, Conn, DeliveryMode, Host, IoClass, Listener, Members, Receiver, Sender, Thread};
+use kernel::check::{Check, CheckView, Finding, ObservedEvent};
 use kernel::event::{ClientEvent, OpOutcome};
 use kernel::library::Library;
-use kernel::registry::{CheckWord, NoParams, PropertyKind, Registry, node, workload};
+use kernel::registry::{CheckDefinition, NoParams, PropertyKind, Registry, node, workload};
 use kernel::run::{Options, leak, run};
-use kernel::workload::{Client, ClientFuture, Load, Workload};
+use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-use crate::Run;
-use crate::jobs::{CRASH, Job, Line, Machine};
+use crate::SeedRunner;
+use crate::jobs::{Connection, Job, PRIMARY_CRASH_AT, PRIMARY_DOWNTIME, SimHost};
 
 /// The number of operations that the current run's client has completed. It is a static because a
 /// workload's constructor is a plain function, which cannot capture state.
-static DONE: std::sync::LazyLock<Arc<AtomicU64>> = std::sync::LazyLock::new(Arc::default);
-const JOBS: [Job; 5] = [Job::Timers, Job::RoundTrips, Job::IdleTasks, Job::Nothing, Job::Pair];
+static COMPLETED_OPS: std::sync::LazyLock<Arc<AtomicU64>> = std::sync::LazyLock::new(Arc::default);
+const ALL_JOBS: [Job; 5] =
+    [Job::Timers, Job::RoundTrips, Job::IdleTasks, Job::StartupTeardown, Job::PrimaryBackup];
 
 #[derive(Clone)]
-struct Wavetank(Arc<(Host, Thread)>);
+struct WavetankHost(Arc<(Host, Thread)>);
 
-impl Wavetank {
-    fn of(host: Host) -> Wavetank {
+impl WavetankHost {
+    fn new(host: Host) -> WavetankHost {
         let thread = host.thread("main");
-        Wavetank(Arc::new((host, thread)))
+        WavetankHost(Arc::new((host, thread)))
     }
 }
 
-impl Machine for Wavetank {
-    type Line = (Sender, Receiver);
-    type Door = Listener;
+impl SimHost for WavetankHost {
+    type Connection = (Sender, Receiver);
+    type Listener = Listener;
 
-    async fn sleep(&self, span: Duration) {
-        self.0.0.clock().sleep(span).await;
+    async fn sleep(&self, duration: Duration) {
+        self.0.0.clock().sleep(duration).await;
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -50,25 +51,25 @@ impl Machine for Wavetank {
         host.net().listen(&Addr(format!("{}:1", host.name()))).await.expect("the port is free")
     }
 
-    async fn accept(door: &Listener) -> Option<Self::Line> {
-        door.accept().await.ok().map(Conn::split)
+    async fn accept(listener: &Listener) -> Option<Self::Connection> {
+        listener.accept().await.ok().map(Conn::split)
     }
 
-    async fn dial(&self, node: usize) -> Option<Self::Line> {
+    async fn connect(&self, node: usize) -> Option<Self::Connection> {
         let addr = Addr(format!("n{}:1", node + 1));
-        let within = Duration::from_secs(1);
-        self.0.0.net().dial(&addr, within, Style::Stream).await.ok().map(Conn::split)
+        let timeout = Duration::from_secs(1);
+        self.0.0.net().dial(&addr, timeout, DeliveryMode::Stream).await.ok().map(Conn::split)
     }
 
-    fn acked(&self, op: u64) {
+    fn report_ack(&self, op: u64) {
         let end = OpOutcome::Ok;
         self.0.0.emit(ClientEvent::Returned { client: 0, op, end, version: 0, value: 0 });
     }
 }
 
-impl Line for (Sender, Receiver) {
+impl Connection for (Sender, Receiver) {
     async fn send(&mut self, number: u64) -> Option<()> {
-        self.0.send(Class("put"), number.to_be_bytes().to_vec().into()).await.ok()
+        self.0.send(IoClass("put"), number.to_be_bytes().to_vec().into()).await.ok()
     }
 
     async fn receive(&mut self) -> Option<u64> {
@@ -79,8 +80,8 @@ impl Line for (Sender, Receiver) {
 
 host::settings! {
     /// Selects the client's job.
-    pub struct Which {
-        /// The job's index in `JOBS`.
+    pub struct JobSettings {
+        /// The job's index in `ALL_JOBS`.
         job: u64 = "0", "0..4";
     }
 }
@@ -90,14 +91,14 @@ impl Workload for Job {
         1
     }
 
-    fn start(&self) -> Arc<dyn Load> {
+    fn start(&self) -> Arc<dyn WorkloadRun> {
         Arc::new(*self)
     }
 }
 
-impl Load for Job {
+impl WorkloadRun for Job {
     fn load(self: Arc<Job>, client: Client) -> ClientFuture {
-        Box::pin(self.client(Wavetank::of(client.host), DONE.clone()))
+        Box::pin(self.run_client(WavetankHost::new(client.host), COMPLETED_OPS.clone()))
     }
 
     fn read_back(self: Arc<Job>, _: Client) -> ClientFuture {
@@ -106,56 +107,62 @@ impl Load for Job {
 }
 
 /// Checks that puts are acknowledged in order.
-struct InOrder(u64);
+struct AckOrderCheck {
+    ack_count: u64,
+}
 
-impl Check for InOrder {
-    fn observe(&mut self, fact: &Fact<'_>, _: &View<'_>) -> Result<(), Finding> {
-        let Some(ClientEvent::Returned { op, .. }) = fact.get() else { return Ok(()) };
-        self.0 += 1;
-        if op + 1 == self.0 { Ok(()) } else { Err(Finding::at(fact.host, "out of order")) }
+impl Check for AckOrderCheck {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        let Some(ClientEvent::Returned { op, .. }) = observed.get() else { return Ok(()) };
+        self.ack_count += 1;
+        if op + 1 == self.ack_count {
+            Ok(())
+        } else {
+            Err(Finding::on_host(observed.host, "out of order"))
+        }
     }
 }
 
-fn scenario(job: Job) -> String {
-    let place = JOBS.iter().position(|known| *known == job).expect("a job");
-    let when = CRASH.0.as_millis();
-    let lasts = CRASH.1.as_millis();
+fn scenario_toml(job: Job) -> String {
+    let job_index = ALL_JOBS.iter().position(|known| *known == job).expect("a job");
+    let when = PRIMARY_CRASH_AT.as_millis();
+    let lasts = PRIMARY_DOWNTIME.as_millis();
     let crash = format!("kind = 'crash'\non = 'n1'\nwhen = '{when}ms'\nlasts = '{lasts}ms'");
     format!(
         "title = 'A job'\nprofile = 'ssd_lan'\nboot = '25ms'\nduration = '600s'\nsettle = '1ms'\n\
-         [cluster]\nnode = 'echo'\nhosts = {}\n[[workload]]\nkind = 'job'\njob = {place}\n\
+         [cluster]\nnode = 'echo'\nhosts = {}\n[[workload]]\nkind = 'job'\njob = {job_index}\n\
          [check]\nalways = ['in_order']\nmin_acks = 0\n{}",
-        job.nodes(),
-        if job == Job::Pair { format!("[[fault]]\n{crash}") } else { String::new() },
+        job.node_count(),
+        if job == Job::PrimaryBackup { format!("[[fault]]\n{crash}") } else { String::new() },
     )
 }
 
-pub fn prepare(job: Job) -> Run {
+pub fn prepare(job: Job) -> SeedRunner {
     let echo = move |host, _: NoParams, members: Members| async move {
-        job.node(Wavetank::of(host), members.me as usize - 1).await;
+        job.run_node(WavetankHost::new(host), members.me as usize - 1).await;
         Ok(())
     };
     let registry = leak(Registry {
         nodes: vec![node("echo", "Echoes each message.", &[], &[], |_| Ok(()), echo)],
-        workloads: vec![workload("job", "Runs one benchmark job.", |which: Which| {
-            Ok(JOBS[which.job as usize])
+        workloads: vec![workload("job", "Runs one benchmark job.", |settings: JobSettings| {
+            Ok(ALL_JOBS[settings.job as usize])
         })],
         faults: faults::words(),
-        checks: vec![CheckWord {
+        checks: vec![CheckDefinition {
             word: "in_order",
             about: "puts are acknowledged in order",
             claim: PropertyKind::Always,
-            make: |_| Ok(Box::new(InOrder(0))),
+            make: |_| Ok(Box::new(AckOrderCheck { ack_count: 0 })),
         }],
-        scenarios: vec![("job", scenario(job).leak())],
+        scenarios: vec![("job", scenario_toml(job).leak())],
         profiles: vec![("ssd_lan", include_str!("../../../profiles/ssd_lan.toml"))],
         ..Registry::default()
     });
     let scenario = Arc::new(Library::builtin(registry).load("job", &[]).expect("a scenario"));
     Box::new(move |seed| {
-        DONE.store(0, Relaxed);
+        COMPLETED_OPS.store(0, Relaxed);
         let outcome = run(&scenario, registry, &Options::seed(seed)).expect("runs");
         assert!(!outcome.failed(), "{:?}", outcome.violations);
-        DONE.load(Relaxed)
+        COMPLETED_OPS.load(Relaxed)
     })
 }
