@@ -36,8 +36,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Corrupts durable data in `places` sectors of the host's files. The corruption becomes \
-     visible when the page cache is dropped.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Corrupts durable data in `places` sectors of the host's files. The corruption becomes visible \
+    when the page cache is dropped.";
 
 pub fn make_fault(p: SectorDamageParams) -> impl Fault {
     damage_sectors(p, false)

@@ -26,9 +26,10 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Drops messages of one class between the selected hosts and the others for `lasts`. Nodes \
-     name their classes. The store uses heartbeat, vote, append, raft, answer, hello, snapshot \
-     and client.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Drops messages of one class between the selected hosts and the others for `lasts`. Nodes name \
+    their classes. The store uses heartbeat, vote, append, raft, answer, hello, snapshot and \
+    client.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();

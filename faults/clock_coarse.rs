@@ -25,8 +25,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Rounds the host's clocks down to multiples of `step` for `lasts`. Its timers fire only at \
-     those multiples.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Rounds the host's clocks down to multiples of `step` for `lasts`. Its timers fire only at \
+    those multiples.";
 
 pub fn make_fault(p: ClockCoarseParams) -> impl Fault {
     let detail = format!(", steps of {}", show_duration(p.step));

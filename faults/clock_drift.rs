@@ -27,7 +27,7 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The host's clocks run fast or slow by `by` for `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "The host's clocks run fast or slow by `by` for `lasts`.";
 
 pub fn make_fault(p: ClockDriftParams) -> impl Fault {
     let detail = format!(", {} {}", show_ratio(p.by), p.direction.word());

@@ -28,8 +28,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The host's wall clock jumps by `by`, and jumps back after `lasts`. The monotonic clock is \
-     unaffected.";
+pub const FAULT_DESCRIPTION: &str = "\
+    The host's wall clock jumps by `by`, and jumps back after `lasts`. The monotonic clock is \
+    unaffected.";
 
 pub fn make_fault(p: ClockStepParams) -> impl Fault {
     let detail = format!(", {} {}", show_duration(p.by), p.direction.word());

@@ -27,8 +27,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "For `lasts`, the host's wall clock alternately jumps forwards by `by` and back, once every \
-     `period`. The monotonic clock is unaffected.";
+pub const FAULT_DESCRIPTION: &str = "\
+    For `lasts`, the host's wall clock alternately jumps forwards by `by` and back, once every \
+    `period`. The monotonic clock is unaffected.";
 
 pub fn make_fault(p: ClockStrobeParams) -> impl Fault {
     p

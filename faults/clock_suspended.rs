@@ -26,8 +26,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Stops the host's clocks for `lasts`, and by default its process too. Afterwards the clocks \
-     stay behind by that time.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Stops the host's clocks for `lasts`, and by default its process too. Afterwards the clocks \
+    stay behind by that time.";
 
 pub fn make_fault(p: ClockSuspendedParams) -> impl Fault {
     let stops = p.process == ProcessDuringSuspend::Paused;

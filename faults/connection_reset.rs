@@ -35,8 +35,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Resets a fraction of the connections between the selected hosts and the others, once or \
-     repeatedly for `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Resets a fraction of the connections between the selected hosts and the others, once or \
+    repeatedly for `lasts`.";
 
 pub fn make_fault(p: ConnectionResetParams) -> impl Fault {
     p

@@ -28,8 +28,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Steals a fraction of the host's CPU time, in quanta, for `lasts`. Its threads run late. Its \
-     clocks, disk and links are unaffected.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Steals a fraction of the host's CPU time, in quanta, for `lasts`. Its threads run late. Its \
+    clocks, disk and links are unaffected.";
 
 pub fn make_fault(p: CpuStealParams) -> impl Fault {
     let detail = format!(", {} in quanta of {}", show_ratio(p.share), show_duration(p.quantum));

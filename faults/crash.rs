@@ -12,7 +12,8 @@ use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
-pub const ABOUT: &str = "Kills the process and restarts it after `lasts`. The page cache survives.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Kills the process and restarts it after `lasts`. The page cache survives.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     per_target_fault(SelectedHosts, "", |c, h| c.crash(h), |c, h| c.boot(h))

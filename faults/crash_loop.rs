@@ -26,8 +26,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Crashes the process repeatedly for `lasts`. It restarts `down` after each crash, and \
-     crashes again after a random time of up to `up`. The page cache survives.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Crashes the process repeatedly for `lasts`. It restarts `down` after each crash, and crashes \
+    again after a random time of up to `up`. The page cache survives.";
 
 pub fn make_fault(p: CrashLoopParams) -> impl Fault {
     p

@@ -27,8 +27,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The next power loss undoes the host's latest file creates, renames and unlinks. If `reach` \
-     is `synced`, this includes fsynced ones.";
+pub const FAULT_DESCRIPTION: &str = "\
+    The next power loss undoes the host's latest file creates, renames and unlinks. If `reach` is \
+    `synced`, this includes fsynced ones.";
 
 pub fn make_fault(p: DirEntryLostParams) -> impl Fault {
     let synced = p.reach == LossScope::IncludingSynced;

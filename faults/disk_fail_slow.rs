@@ -33,8 +33,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "For `lasts`, the host's disk alternates between normal speed and episodes in which it is \
-     many times slower.";
+pub const FAULT_DESCRIPTION: &str = "\
+    For `lasts`, the host's disk alternates between normal speed and episodes in which it is many \
+    times slower.";
 
 pub fn make_fault(p: DiskFailSlowParams) -> impl Fault {
     let factor = (p.least.min(p.most), p.least.max(p.most));

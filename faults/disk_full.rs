@@ -21,8 +21,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Limits the free space on the host's disk to `leaves` for `lasts`. Writes that need more \
-     fail and write nothing. Removing files frees space.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Limits the free space on the host's disk to `leaves` for `lasts`. Writes that need more fail \
+    and write nothing. Removing files frees space.";
 
 pub fn make_fault(p: DiskFullParams) -> impl Fault {
     let detail = format!(", {} left", show_size(p.leaves));

@@ -14,8 +14,9 @@ use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
-pub const ABOUT: &str = "After `lasts`, the host loses power and restarts with its disk as it was when the fault \
-     started.";
+pub const FAULT_DESCRIPTION: &str = "\
+    After `lasts`, the host loses power and restarts with its disk as it was when the fault \
+    started.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     per_target_fault(

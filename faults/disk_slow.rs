@@ -20,7 +20,7 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The host's device is `factor` times slower for `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "The host's device is `factor` times slower for `lasts`.";
 
 pub fn make_fault(p: DiskSlowParams) -> impl Fault {
     let detail = format!(", {} times slower", p.factor);

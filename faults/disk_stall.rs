@@ -12,7 +12,7 @@ use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "The host's device makes no progress for `lasts`, then catches up; nothing is lost.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {

@@ -14,7 +14,7 @@ use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "The host goes down and comes back after `lasts` with an empty disk and the same name.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {

@@ -24,9 +24,10 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Corrupts a fraction of the messages between the selected hosts and the others for `lasts`. \
-     Each is either caught by a network checksum and treated as a lost packet, or delivered with \
-     one byte changed.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Corrupts a fraction of the messages between the selected hosts and the others for `lasts`. \
+    Each is either caught by a network checksum and treated as a lost packet, or delivered with \
+    one byte changed.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();

@@ -28,8 +28,9 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Duplicates a fraction of the datagrams, and of the newly opened streams, between the \
-     selected hosts and the others for `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Duplicates a fraction of the datagrams, and of the newly opened streams, between the selected \
+    hosts and the others for `lasts`.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();

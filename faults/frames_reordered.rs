@@ -26,8 +26,9 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Delays a fraction of the datagrams, and of whole connections, between the selected hosts \
-     and the others for `lasts`, so that later ones overtake them.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Delays a fraction of the datagrams, and of whole connections, between the selected hosts and \
+    the others for `lasts`, so that later ones overtake them.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let detail = format!(", {} up to {} late", show_ratio(p.share), show_duration(p.by));

@@ -34,8 +34,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "For `lasts`, a random fraction of the clients sends every request twice with the same \
-     request ID. The copy is sent `after` the original, to the same node or another.";
+pub const FAULT_DESCRIPTION: &str = "\
+    For `lasts`, a random fraction of the clients sends every request twice with the same request \
+    ID. The copy is sent `after` the original, to the same node or another.";
 
 pub fn make_fault(p: IdsDuplicatedParams) -> impl Fault {
     let elsewhere = p.to == DuplicateRecipient::OtherNode;

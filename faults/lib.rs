@@ -28,15 +28,16 @@ use seed::fault::{DamageVisibility, Fault, FaultControl, IoFaultKind};
 use seed::plan::HostGroups;
 use seed::registry::{Definition, fault};
 
-/// Declares and registers the fault modules. Each has a description (`ABOUT`) and a constructor
-/// (`make_fault`). `cargo fmt` only finds modules inside a macro with this name and shape.
+/// Declares and registers the fault modules. Each has a description (`FAULT_DESCRIPTION`) and a
+/// constructor (`make_fault`). `cargo fmt` only finds modules inside a macro with this name and
+/// shape.
 macro_rules! cfg_if {
     (if #[cfg(all())] { $(mod $word:ident;)* }) => {
         $(mod $word;)*
 
         /// Returns the registry entries of all built-in faults.
         pub fn words() -> Vec<Definition<Arc<dyn Fault>>> {
-            vec![$(fault(stringify!($word), $word::ABOUT, $word::make_fault)),*]
+            vec![$(fault(stringify!($word), $word::FAULT_DESCRIPTION, $word::make_fault)),*]
         }
     };
 }

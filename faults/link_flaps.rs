@@ -27,7 +27,7 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "The links between the selected hosts and the others repeatedly go down and up for `lasts`.";
 
 pub fn make_fault(p: Params) -> impl Fault {

@@ -26,8 +26,9 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "For `lasts`, messages between the selected hosts and the others take `factor` times as \
-     long, and some are lost.";
+pub const FAULT_DESCRIPTION: &str = "\
+    For `lasts`, messages between the selected hosts and the others take `factor` times as long, \
+    and some are lost.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let detail = format!(", {} times slower, {} lost", p.factor, show_ratio(p.loss));

@@ -19,8 +19,9 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Existing connections between the selected hosts and the others silently drop all traffic \
-     for `lasts`. New connections work.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Existing connections between the selected hosts and the others silently drop all traffic for \
+    `lasts`. New connections work.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let forget = |c: &mut FaultControl<'_>, (a, b)| c.blackhole_connections(a, b);

@@ -19,8 +19,9 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Holds messages between the selected hosts and the others in the network for `lasts`, then \
-     delivers them all together.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Holds messages between the selected hosts and the others in the network for `lasts`, then \
+    delivers them all together.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     per_target_fault(

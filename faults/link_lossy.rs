@@ -22,8 +22,9 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Drops a fraction of the messages between the selected hosts and the others for `lasts`. \
-     Streams retransmit them, and datagrams are lost.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Drops a fraction of the messages between the selected hosts and the others for `lasts`. \
+    Streams retransmit them, and datagrams are lost.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let detail = format!(", {} lost", show_ratio(p.loss));

@@ -27,7 +27,8 @@ crate::link_settings! {
     }
 }
 
-pub const ABOUT: &str = "Delays messages between the selected hosts and the others for `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Delays messages between the selected hosts and the others for `lasts`.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let limit = match p.bandwidth {

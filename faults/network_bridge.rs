@@ -16,8 +16,9 @@ use seed::registry::NoParams;
 
 use crate::{FaultTargets, join_host_names, link_partition_fault, shuffle};
 
-pub const ABOUT: &str = "Splits the unselected nodes into two halves for `lasts`. Both halves reach the selected \
-     hosts, but not each other.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Splits the unselected nodes into two halves for `lasts`. Both halves reach the selected hosts, \
+    but not each other.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     link_partition_fault(BridgePartition)

@@ -28,8 +28,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Partitions the selected hosts from all other nodes for `lasts`. `direction` makes the \
-     partition one-way.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Partitions the selected hosts from all other nodes for `lasts`. `direction` makes the \
+    partition one-way.";
 
 pub fn make_fault(p: NetworkPartitionParams) -> impl Fault {
     link_partition_fault(p)

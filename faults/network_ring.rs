@@ -15,8 +15,9 @@ use seed::registry::NoParams;
 
 use crate::{FaultTargets, link_partition_fault, shuffle};
 
-pub const ABOUT: &str = "Arranges all nodes in a ring for `lasts`, in which each reaches only its neighbours. Every \
-     node sees a majority, and no two see the same one.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Arranges all nodes in a ring for `lasts`, in which each reaches only its neighbours. Every \
+    node sees a majority, and no two see the same one.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     link_partition_fault(RingPartition)

@@ -12,7 +12,7 @@ use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "Pauses the process for `lasts`. Its connections stay open and its disk keeps working.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {

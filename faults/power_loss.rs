@@ -14,7 +14,7 @@ use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "The host loses power for `lasts`. Unsynced writes are randomly lost, kept or torn.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {

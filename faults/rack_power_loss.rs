@@ -29,8 +29,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The selected hosts lose power within `spread` of each other. Each restarts after a random \
-     time of up to `back`, and at the latest after `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "\
+    The selected hosts lose power within `spread` of each other. Each restarts after a random time \
+    of up to `back`, and at the latest after `lasts`.";
 
 pub fn make_fault(p: RackPowerLossParams) -> impl Fault {
     p

@@ -24,7 +24,8 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Fails a fraction of the host's reads for `lasts`. No data is lost.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Fails a fraction of the host's reads for `lasts`. No data is lost.";
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {
     let detail = format!(", {} of reads{}", show_ratio(p.share), path_phrase_of(&p.under));

@@ -22,8 +22,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The selected hosts' processes read their connections at a limited rate, or \
-                         not at all, for `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "\
+    The selected hosts' processes read their connections at a limited rate, or not at all, for \
+    `lasts`.";
 
 pub fn make_fault(p: ReaderSlowParams) -> impl Fault {
     let detail = format!(" at {}", show_rate(p.rate));

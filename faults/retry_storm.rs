@@ -53,8 +53,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "For `lasts`, a random fraction of the clients waits at most `within` for a response and \
-     then retries immediately.";
+pub const FAULT_DESCRIPTION: &str = "\
+    For `lasts`, a random fraction of the clients waits at most `within` for a response and then \
+    retries immediately.";
 
 pub fn make_fault(p: RetryStormParams) -> impl Fault {
     let hint = RetryHint::Hurry { within: p.within };

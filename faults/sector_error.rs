@@ -18,8 +18,9 @@ use seed::fault::Fault;
 
 use crate::bit_rot::{SectorDamageParams, damage_sectors};
 
-pub const ABOUT: &str = "Makes sectors of the host's files unreadable until they are rewritten. The errors start \
-     when the page cache is dropped.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Makes sectors of the host's files unreadable until they are rewritten. The errors start when \
+    the page cache is dropped.";
 
 pub fn make_fault(p: SectorDamageParams) -> impl Fault {
     damage_sectors(p, true)

@@ -20,8 +20,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Stops the node gracefully and restarts it after `lasts`, or as soon as it exits if that \
-     takes longer.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Stops the node gracefully and restarts it after `lasts`, or as soon as it exits if that takes \
+    longer.";
 
 pub fn make_fault(p: StopParams) -> impl Fault {
     let detail = p.set.timeline_suffix();

@@ -18,8 +18,9 @@ use seed::registry::NoParams;
 
 use crate::{Direction, FaultTargets, LinkSides, OtherSide, join_host_names};
 
-pub const ABOUT: &str = "Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, \
-     but its clocks keep running.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, but \
+    its clocks keep running.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     SuspendFault

@@ -36,8 +36,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Fails a fraction of the host's fsyncs for `lasts`. `after` selects what happens to the \
-     unsynced data.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Fails a fraction of the host's fsyncs for `lasts`. `after` selects what happens to the \
+    unsynced data.";
 
 pub fn make_fault(p: SyncErrorParams) -> impl Fault {
     let detail = format!(

@@ -30,8 +30,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The host's fsyncs succeed, but the data becomes durable only when the fault ends, or \
-     `delay` after the fsync. A power loss before then can lose the data.";
+pub const FAULT_DESCRIPTION: &str = "\
+    The host's fsyncs succeed, but the data becomes durable only when the fault ends, or `delay` \
+    after the fsync. A power loss before then can lose the data.";
 
 pub fn make_fault(p: SyncLiesParams) -> impl Fault {
     let detail = path_phrase_of(&p.under).replacen(' ', ", ", 1);

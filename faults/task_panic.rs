@@ -20,8 +20,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Makes the task named `task`, or a random one, panic at its next poll. If the node exits as \
-     a result, it restarts after 100 ms.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Makes the task named `task`, or a random one, panic at its next poll. If the node exits as a \
+    result, it restarts after 100 ms.";
 
 pub fn make_fault(p: TaskPanicParams) -> impl Fault {
     p

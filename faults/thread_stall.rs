@@ -23,7 +23,7 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "Blocks one thread of the node for `lasts`. Its other threads keep running.";
 
 pub fn make_fault(p: ThreadStallParams) -> impl Fault {

@@ -24,7 +24,7 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "For `lasts`, each timer that the host sets fires late by a random time of up to `by`.";
 
 pub fn make_fault(p: TimersLateParams) -> impl Fault {

@@ -28,8 +28,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Restarts all hosts, or those in `on`, one after another with new settings. To restart them \
-     all together, or only one, use `stop` with `set`.";
+pub const FAULT_DESCRIPTION: &str = "\
+    Restarts all hosts, or those in `on`, one after another with new settings. To restart them all \
+    together, or only one, use `stop` with `set`.";
 
 pub fn make_fault(p: UpgradeParams) -> impl Fault {
     p

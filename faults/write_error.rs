@@ -13,7 +13,7 @@ use seed::fault::{Fault, IoFaultKind};
 use crate::read_error::IoErrorParams;
 use crate::{io_fault, path_phrase_of};
 
-pub const ABOUT: &str =
+pub const FAULT_DESCRIPTION: &str =
     "Fails a fraction of the host's writes for `lasts`. A failed write changes nothing.";
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {

@@ -28,8 +28,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "A fraction of writes never reaches the device, although every fsync succeeds. The loss \
-     becomes visible when the page cache is dropped.";
+pub const FAULT_DESCRIPTION: &str = "\
+    A fraction of writes never reaches the device, although every fsync succeeds. The loss becomes \
+    visible when the page cache is dropped.";
 
 pub fn make_fault(p: WriteLostParams) -> impl Fault {
     let detail = format!(", {} of writes{}", show_ratio(p.share), path_phrase_to(&p.under));

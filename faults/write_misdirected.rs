@@ -29,8 +29,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "A fraction of writes goes to the wrong location in the host's files, although every fsync \
-     succeeds. The corruption becomes visible when the page cache is dropped.";
+pub const FAULT_DESCRIPTION: &str = "\
+    A fraction of writes goes to the wrong location in the host's files, although every fsync \
+    succeeds. The corruption becomes visible when the page cache is dropped.";
 
 pub fn make_fault(p: WriteMisdirectedParams) -> impl Fault {
     let detail = format!(", {} of writes{}", show_ratio(p.share), path_phrase_to(&p.under));

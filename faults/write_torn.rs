@@ -33,8 +33,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "The host loses power while writing. Each unsynced sector is written, missing or garbage. \
-     Power returns after `lasts`.";
+pub const FAULT_DESCRIPTION: &str = "\
+    The host loses power while writing. Each unsynced sector is written, missing or garbage. Power \
+    returns after `lasts`.";
 
 pub fn make_fault(p: WriteTornParams) -> impl Fault {
     let sector = if p.sector == SectorSize::Bytes4096 { 4096 } else { 512 };

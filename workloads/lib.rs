@@ -1,5 +1,5 @@
-//! Workloads, in directories by subject. Each is one file, which a scenario's `[[workload]]` may name. A
-//! directory's `mod.rs` lists its workloads.
+//! Workloads, in directories by subject. Each is one file, which a scenario's `[[workload]]` may
+//! name. A directory's `mod.rs` lists its workloads.
 //!
 //! | directory | clients of | Cargo feature |
 //! | --- | --- | --- |

@@ -1,8 +1,8 @@
 //! Macros for declaring workloads.
 
-/// Declares the workloads of a directory and defines its `definitions()`. Each workload is a module with
-/// a description, `ABOUT`, and a constructor, `make_workload`, and is named after that module. Two
-/// attributes are accepted:
+/// Declares the workloads of a directory and defines its `definitions()`. Each workload is a module
+/// with a description, `WORKLOAD_DESCRIPTION`, and a constructor, `make_workload`, and is named
+/// after that module. Two attributes are accepted:
 ///
 /// - `#[events(A, B)]`: the event types that its clients emit on any kind of node. Triggers may
 ///   wait for them.
@@ -16,7 +16,7 @@ macro_rules! cfg_if {
 
         pub(crate) fn definitions() -> Vec<seed::registry::Definition<std::sync::Arc<dyn seed::workload::Workload>>> {
             vec![$({
-                let definition = seed::registry::workload(stringify!($name), $name::ABOUT, $name::make_workload);
+                let definition = seed::registry::workload(stringify!($name), $name::WORKLOAD_DESCRIPTION, $name::make_workload);
                 $(let definition = with_attribute!(definition, $($attribute)+);)*
                 definition
             }),*]

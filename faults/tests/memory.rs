@@ -23,8 +23,8 @@ use crate::bench::{
 
 const MB: u64 = 1_000_000;
 
-/// A small machine under .NET: a full collection is due at 50 MB, and takes 2 ms for each million bytes of
-/// large objects.
+/// A small machine under .NET: a full collection is due at 50 MB, and takes 2 ms for each million
+/// bytes of large objects.
 const DOTNET_PROFILE: &[(&str, &str)] = &[
     ("memory_collector", "dotnet_server"),
     ("memory_limit", "200MB"),

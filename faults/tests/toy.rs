@@ -215,7 +215,8 @@ fn the_wall_clock_steps_and_steps_back() {
 
 // Links and devices.
 
-/// Links with a constant latency, so that a slow round trip is a fault's effect and not the tail of a distribution.
+/// Links with a constant latency, so that a slow round trip is a fault's effect and not the tail of
+/// a distribution.
 const FIXED_LATENCY_SCENARIO: TestScenario<'_> =
     TestScenario { profile_overrides: &[("link_latency", "p0 60us, p100 60us")], ..IDLE_SCENARIO };
 

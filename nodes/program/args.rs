@@ -13,8 +13,9 @@ use host::unit::parse_duration;
 use super::man::ManOrCompletionsCommand;
 use super::{NODE_TYPES, NodeType};
 
-const ABOUT: &str = "Runs the same node code as the simulator, on real sockets and a real disk, and sends \
-     requests to a store";
+const ABOUT: &str = "\
+    Runs the same node code as the simulator, on real sockets and a real disk, and sends requests \
+    to a store";
 
 const HELP_EXAMPLES: &str = "\
 Examples:

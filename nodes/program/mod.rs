@@ -1,7 +1,7 @@
-//! Command dispatch and the table of node types. Each entry in `NODE_TYPES` is a subcommand that runs
-//! that node (`serve`), with settings from flags and a config file (`file`). The other commands are
-//! store clients (`client`), whose results `output` prints. The broker needs no client here,
-//! because it works with Kafka's clients.
+//! Command dispatch and the table of node types. Each entry in `NODE_TYPES` is a subcommand that
+//! runs that node (`serve`), with settings from flags and a config file (`file`). The other
+//! commands are store clients (`client`), whose results `output` prints. The broker needs no client
+//! here, because it works with Kafka's clients.
 //!
 //! A log line or diagnostic that cannot be written is dropped: a full log disk or a closed stderr
 //! pipe must not terminate a node. Failing to write a command's result is an error.

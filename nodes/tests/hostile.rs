@@ -372,7 +372,8 @@ fn flood_with_records(broker: &BrokerProcess) -> BrokerReaction {
     })
 }
 
-/// Opens `count` idle connections. Returns `ClosedConnection` if the broker closes at least half of them.
+/// Opens `count` idle connections. Returns `ClosedConnection` if the broker closes at least half of
+/// them.
 fn open_idle_connections(broker: &BrokerProcess, count: usize) -> BrokerReaction {
     let mut all: Vec<TcpStream> = (0..count).map(|_| broker.connect()).collect();
     let mut closed = 0;

@@ -137,8 +137,8 @@ impl BenchRunner {
     /// Returns the fractions of a seed's CPU time that are spent on checks and on metrics.
     ///
     /// Removing the checks would change the run, because it would have no final fault and no settle
-    /// phase. So the same run is repeated with `CHECK_AND_METRIC_COPIES` copies of each check, or of each
-    /// metric, and the cost is derived from the extra time.
+    /// phase. So the same run is repeated with `CHECK_AND_METRIC_COPIES` copies of each check, or
+    /// of each metric, and the cost is derived from the extra time.
     fn check_and_metric_overheads(&self, scenario: &Arc<Scenario>, seeds: u64) -> (f64, f64) {
         let extra_checks = Scenario {
             checks: vec![scenario.checks.clone(); CHECK_AND_METRIC_COPIES].concat(),

@@ -1,5 +1,6 @@
-//! Invariants and metrics, in directories by subject. Each file is one check that a scenario's `[check]` may
-//! name, or one group of metrics that every run collects. A directory's `mod.rs` lists its checks.
+//! Invariants and metrics, in directories by subject. Each file is one check that a scenario's
+//! `[check]` may name, or one group of metrics that every run collects. A directory's `mod.rs`
+//! lists its checks.
 //!
 //! | directory | applies to | Cargo feature |
 //! | --- | --- | --- |

@@ -1,7 +1,8 @@
 //! Macros for declaring checks.
 
-/// Implements `Check::hears` for the listed event types. After `; no` come the variants of `RaftEvent` that
-/// the check ignores; `entries` stands for the four that are emitted for every log entry.
+/// Implements `Check::hears` for the listed event types. After `; no` come the variants of
+/// `RaftEvent` that the check ignores; `entries` stands for the four that are emitted for every log
+/// entry.
 macro_rules! hears {
     ($($event:ty),*; no entries) => {
         hears!($($event),*; no Appended, AppendAcked, Committed, Applied);
@@ -21,16 +22,17 @@ macro_rules! hears {
     };
 }
 
-/// Declares the checks of a directory and defines its `definitions()`. Each check is a module with a constant
-/// `DEFINITION`, and is named after that module.
+/// Declares the checks of a directory and defines its `definitions()`. Each check is a module with
+/// a constant `CHECK_DEFINITION`, and is named after that module.
 ///
-/// The macro imitates `cfg_if!` because that is the only macro in which `cargo fmt` looks for modules.
+/// The macro imitates `cfg_if!` because that is the only macro in which `cargo fmt` looks for
+/// modules.
 macro_rules! cfg_if {
     (if #[cfg(all())] { $(mod $word:ident;)* }) => {
         $(mod $word;)*
 
         pub(crate) fn definitions() -> Vec<seed::registry::CheckDefinition> {
-            vec![$(seed::registry::CheckDefinition { word: stringify!($word), ..$word::DEFINITION }),*]
+            vec![$(seed::registry::CheckDefinition { word: stringify!($word), ..$word::CHECK_DEFINITION }),*]
         }
     };
 }

@@ -1,5 +1,5 @@
-//! Excerpts of a command's output, as the manual shows them. A line `...` stands for omitted lines, and
-//! divides the excerpt into pieces. Digests are not compared.
+//! Excerpts of a command's output, as the manual shows them. A line `...` stands for omitted lines,
+//! and divides the excerpt into pieces. Digests are not compared.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -44,7 +44,8 @@ pub fn regenerate_excerpt(shown: &str, printed: &str) -> Result<String, String> 
     let shown = lines_without_digests(shown);
     let printed = lines_without_digests(printed);
     let pieces: Vec<&[&str]> = shown.split(|line| *line == ELISION_MARKER).collect();
-    // For each number of printed lines consumed, the best placement of the pieces so far, and its score.
+    // For each number of printed lines consumed, the best placement of the pieces so far, and its
+    // score.
     let mut best: BTreeMap<usize, (f64, Vec<Range<usize>>)> = BTreeMap::from([(0, (0.0, vec![]))]);
     for (n, piece) in pieces.iter().enumerate().filter(|(_, piece)| !piece.is_empty()) {
         let wanted = weighted_word_counts(piece);

@@ -27,7 +27,8 @@ pub const DISK_BUGS: &[BugCase] = &[
     bug_case("torn_record_accepted", "converged", TORN_WRITES_SCENARIO, 60)
         .allow_failed_checks(DIVERGENCE_CHECKS)
         .allow_node_failure(),
-    // A later power loss leaves a hole in the log, or garbage in what was durable; the node refuses to start.
+    // A later power loss leaves a hole in the log, or garbage in what was durable; the node refuses
+    // to start.
     bug_case("recovery_trusts_fsync", "kernel", FAILING_DISKS_SCENARIO, 200)
         .allow_failed_checks(DIVERGENCE_CHECKS),
     bug_case("recovery_rewrites_tail", "kernel", "swarm_busy", 200),

@@ -1,5 +1,5 @@
-//! The structure that `sim/docs/architecture.md` describes: which crate may depend on which, that the kernel does
-//! not print, and which modules import each other in a cycle.
+//! The structure that `sim/docs/architecture.md` describes: which crate may depend on which, that
+//! the kernel does not print, and which modules import each other in a cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -140,7 +140,8 @@ fn read_crate_modules(directory: &str) -> BTreeMap<ModulePath, String> {
     modules
 }
 
-/// Expands the path or `use` tree at the start of `code` into `paths`, and returns the code after it.
+/// Expands the path or `use` tree at the start of `code` into `paths`, and returns the code after
+/// it.
 fn expand_use_tree<'a>(
     mut code: &'a str,
     mut path: ModulePath,

@@ -1,5 +1,5 @@
-//! Project rules that neither the compiler nor clippy checks: where hardware constants belong, and that
-//! every fault, workload and check is registered.
+//! Project rules that neither the compiler nor clippy checks: where hardware constants belong, and
+//! that every fault, workload and check is registered.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -72,7 +72,8 @@ fn every_fault_workload_and_check_file_is_declared() {
     assert_no_problems(crates.iter().flat_map(|top| undeclared_modules(top, "lib.rs")).collect());
 }
 
-/// These crates have one test binary and `autotests = false`, so Cargo would silently skip an undeclared file.
+/// These crates have one test binary and `autotests = false`, so Cargo would silently skip an
+/// undeclared file.
 #[test]
 fn every_test_file_is_compiled() {
     let tests =

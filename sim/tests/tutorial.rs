@@ -1,4 +1,5 @@
-//! Follows `sim/docs/tutorial.md`: saves its service, runs its commands in a shell, and applies its fix.
+//! Follows `sim/docs/tutorial.md`: saves its service, runs its commands in a shell, and applies its
+//! fix.
 
 use std::fs;
 use std::path::Path;

@@ -1,6 +1,6 @@
-//! A run on the built-in nodes does not pass when nothing was tested, and its metrics account for every
-//! operation. Most tests pair a scenario that tests nothing with a control that differs in one value and
-//! passes.
+//! A run on the built-in nodes does not pass when nothing was tested, and its metrics account for
+//! every operation. Most tests pair a scenario that tests nothing with a control that differs in
+//! one value and passes.
 
 use std::fs;
 

@@ -45,8 +45,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Clients submit records at a fixed rate to a producer, which sends them to the brokers in \
-     batches.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Clients submit records at a fixed rate to a producer, which sends them to the brokers in \
+    batches.";
 
 pub fn make_workload(params: WithCommonParams<KafkaAsyncParams>) -> Result<impl Workload, String> {
     params.common.validate()?;

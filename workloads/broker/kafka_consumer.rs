@@ -51,7 +51,8 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Clients read a topic's partitions in order while producers write to them.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Clients read a topic's partitions in order while producers write to them.";
 
 pub fn make_workload(params: KafkaConsumerParams) -> Result<impl Workload, String> {
     kafka::validate_topic_name(&params.topic.0)?;

@@ -88,7 +88,7 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str =
+pub const WORKLOAD_DESCRIPTION: &str =
     "Consumers read a topic as a group. Members join, leave, commit offsets and stall.";
 
 pub fn make_workload(params: KafkaGroupParams) -> Result<impl Workload, String> {

@@ -46,8 +46,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Each thread sends one record to the brokers and waits for its acknowledgement before it \
-     sends the next.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Each thread sends one record to the brokers and waits for its acknowledgement before it sends \
+    the next.";
 
 pub fn make_workload(params: WithCommonParams<KafkaSyncParams>) -> Result<impl Workload, String> {
     params.common.validate()?;

@@ -109,7 +109,7 @@ const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// The delivery timeout, for which kafkajs has no option.
 const UNLIMITED_DELIVERY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-pub const ABOUT: &str =
+pub const WORKLOAD_DESCRIPTION: &str =
     "Node.js workers send arrays of records with kafkajs, one array after another.";
 
 pub fn make_workload(params: KafkaWorkerPoolParams) -> Result<impl Workload, String> {

@@ -31,8 +31,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Sends no requests. Ends the load phase once `deaths` processes have died and a leader \
-     elected after that has remained for `lasts`.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Sends no requests. Ends the load phase once `deaths` processes have died and a leader elected \
+    after that has remained for `lasts`.";
 
 pub fn make_workload(params: AwaitLeaderParams) -> Result<impl Workload, String> {
     let new_load = move || AwaitLeaderLoad { params: params.clone(), ..AwaitLeaderLoad::default() };

@@ -1,5 +1,5 @@
-//! Workloads that need no client library: client programs, built-in clients for common protocols, and a
-//! client that only waits for an election.
+//! Workloads that need no client library: client programs, built-in clients for common protocols,
+//! and a client that only waits for an election.
 
 // Shared by the workloads below.
 mod reporter;

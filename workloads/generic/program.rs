@@ -54,8 +54,9 @@ const COMMAND_RUN_OP_KIND: &str = "run";
 /// The pause before a failed read-back is retried.
 const READ_BACK_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-pub const ABOUT: &str = "Clients run a command repeatedly, and again after the final fault. The operations \
-                         that it prints are checked.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Clients run a command repeatedly, and again after the final fault. The operations that it \
+    prints are checked.";
 
 pub fn make_workload(params: ProgramParams) -> Result<impl Workload, String> {
     if !params.run.0.is_empty() {

@@ -50,8 +50,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Clients write and read keys of a Redis, memcached or HTTP service, and read them back after \
-     the final fault.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Clients write and read keys of a Redis, memcached or HTTP service, and read them back after \
+    the final fault.";
 
 /// The pause before a client connects again, or retries a read-back.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -90,7 +90,7 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str =
+pub const WORKLOAD_DESCRIPTION: &str =
     "A client streams rows into a partitioned table, and reads all of them back at the end.";
 
 pub fn make_workload(params: DataStreamerParams) -> Result<impl Workload, String> {

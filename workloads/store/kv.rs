@@ -105,8 +105,8 @@ impl KeyTracker {
         lock(&self.0).values_by_id.insert(id, value.clone());
     }
 
-    /// Returns the id of a value that was read, or `CORRUPT_VALUE_ID` if its bytes differ from those written
-    /// with that id.
+    /// Returns the id of a value that was read, or `CORRUPT_VALUE_ID` if its bytes differ from
+    /// those written with that id.
     pub(crate) fn identify_value(&self, client: u64, op: u64, read: &Bytes) -> u64 {
         let id = make_value_id(client, op);
         let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();

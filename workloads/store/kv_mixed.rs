@@ -66,8 +66,9 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Clients run put, delete, compare-and-set, get and range operations on shared keys, and read \
-     every key back after the final power loss.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Clients run put, delete, compare-and-set, get and range operations on shared keys, and read \
+    every key back after the final power loss.";
 
 pub fn make_workload(params: KvMixedParams) -> Result<impl Workload, String> {
     let sizes = values::value_size_range(params.value, params.value_max)?;
@@ -450,7 +451,7 @@ mod tests {
             pairs.iter().map(|(key, text)| (key.to_string(), text.to_string())).collect()
         };
         let at_limit = written(&[("gets", "75%"), ("transfers", "0%")]);
-        let word = workload("kv_mixed", ABOUT, make_workload);
+        let word = workload("kv_mixed", WORKLOAD_DESCRIPTION, make_workload);
         assert!(word.make(&at_limit).is_ok());
         let (_, why) =
             word.make(&written(&[("gets", "76%")])).err().expect("the parameters are rejected");

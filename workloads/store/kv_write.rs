@@ -79,8 +79,9 @@ impl KvWriteParams {
     }
 }
 
-pub const ABOUT: &str = "Clients put values into the store, one at a time, and read them back after the final power \
-     loss.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Clients put values into the store, one at a time, and read them back after the final power \
+    loss.";
 
 pub fn make_workload(params: KvWriteParams) -> Result<impl Workload, String> {
     let sizes = values::value_size_range(params.value, params.value_max)?;
@@ -243,7 +244,7 @@ mod tests {
             ("value".to_string(), "2MB".to_string()),
             ("value_max".to_string(), "1MB".to_string()),
         ]);
-        let word = workload("kv_write", ABOUT, make_workload);
+        let word = workload("kv_write", WORKLOAD_DESCRIPTION, make_workload);
         let (key, why) = word.make(&written).err().expect("the parameters are rejected");
         assert_eq!(key, "");
         assert!(why.contains("value_max is smaller"), "{why}");

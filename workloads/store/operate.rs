@@ -75,8 +75,9 @@ impl Event for OperatorActionEvent {
     }
 }
 
-pub const ABOUT: &str = "An operator adds, removes or replaces a named member of the store at a set time, or \
-     transfers leadership to it.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    An operator adds, removes or replaces a named member of the store at a set time, or transfers \
+    leadership to it.";
 
 pub fn make_workload(params: OperateParams) -> Result<impl Workload, String> {
     match (params.act == OperatorAction::Replace, params.by.0) {

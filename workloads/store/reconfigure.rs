@@ -50,7 +50,8 @@ host::settings! {
     }
 }
 
-pub const ABOUT: &str = "Clients change the cluster's voters and learners, one change at a time.";
+pub const WORKLOAD_DESCRIPTION: &str = "\
+    Clients change the cluster's voters and learners, one change at a time.";
 
 pub fn make_workload(params: ReconfigureParams) -> Result<impl Workload, String> {
     let client_count = params.clients;

@@ -20,8 +20,8 @@ pub struct ReceivedMessage {
     pub sent_us: u64,
     pub from: u64,
     pub to: u64,
-    /// The index of the connection among those that the sender opened. `receiver_connection` is its index at
-    /// the receiver.
+    /// The index of the connection among those that the sender opened. `receiver_connection` is its
+    /// index at the receiver.
     pub sender_connection: u64,
     pub receiver_connection: u64,
     pub sequence: u64,

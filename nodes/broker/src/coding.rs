@@ -1,8 +1,8 @@
 //! The binary encoding of the commands, responses and snapshots that brokers replicate. Fields are
 //! written in sequence, numbers in little endian and booleans as 0 or 1. A plain string or `Vec`
-//! must be the last field and extends to the end of the input. A [`PrefixedString`], a [`CountedList`] and `Bytes`
-//! are length-prefixed and can appear anywhere. Stored signed numbers are never negative, except
-//! for Kafka's error codes.
+//! must be the last field and extends to the end of the input. A [`PrefixedString`], a
+//! [`CountedList`] and `Bytes` are length-prefixed and can appear anywhere. Stored signed numbers
+//! are never negative, except for Kafka's error codes.
 //!
 //! `coded!` declares an enum whose variants are encoded as a tag and their fields, so the encoder
 //! and the decoder come from one definition. Callers enforce their own size limits.

@@ -429,7 +429,8 @@ impl Partition {
         }
     }
 
-    /// Proposes removing followers from the ISR that have lagged for longer than `follower_lag_max`.
+    /// Proposes removing followers from the ISR that have lagged for longer than
+    /// `follower_lag_max`.
     pub(crate) fn maybe_shrink_isr(&mut self, now: Mono) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         let me = self.rules.broker_id;

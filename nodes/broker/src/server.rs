@@ -44,8 +44,9 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// sent.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The names of the worker threads.
-const WORKER_THREAD_NAMES: &str = "worker-0 worker-1 worker-2 worker-3 worker-4 worker-5 worker-6 worker-7 worker-8 \
-                       worker-9 worker-10 worker-11 worker-12 worker-13 worker-14 worker-15";
+const WORKER_THREAD_NAMES: &str = "\
+    worker-0 worker-1 worker-2 worker-3 worker-4 worker-5 worker-6 worker-7 worker-8 worker-9 \
+    worker-10 worker-11 worker-12 worker-13 worker-14 worker-15";
 
 /// An open connection.
 struct OpenConnection {

@@ -14,8 +14,8 @@ struct RecordedStoreCalls {
     propose_args: Vec<Vec<(PartitionId, i64)>>,
 }
 
-/// A mock metadata store. Each proposal waits for a permit, and the next `rejections_left` proposals
-/// fail.
+/// A mock metadata store. Each proposal waits for a permit, and the next `rejections_left`
+/// proposals fail.
 #[derive(Clone)]
 struct MockWatermarkStore {
     calls: Arc<Mutex<RecordedStoreCalls>>,

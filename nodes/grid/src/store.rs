@@ -113,8 +113,8 @@ impl HeapPages {
 /// The progress of building an index over existing rows.
 #[derive(Debug)]
 struct IndexBuildProgress {
-    /// The next batch to index. `pending_row_numbers` holds the rest of the current batch in reverse
-    /// order.
+    /// The next batch to index. `pending_row_numbers` holds the rest of the current batch in
+    /// reverse order.
     next_batch_index: usize,
     pending_row_numbers: Vec<u64>,
     /// The number of rows indexed so far, out of `total_rows`.

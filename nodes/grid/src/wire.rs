@@ -15,8 +15,8 @@ use crate::rows::Rows;
 pub(crate) enum Request {
     /// Returns the primary of each partition.
     GetPrimaries,
-    /// Adds rows to a partition, with their bytes in the body. A forwarding node sets `lease_token` to
-    /// the lease that it knows. Clients send 0.
+    /// Adds rows to a partition, with their bytes in the body. A forwarding node sets `lease_token`
+    /// to the lease that it knows. Clients send 0.
     Upsert { partition: u32, lease_token: u64, rows: Rows },
     /// Creates and builds a partition's secondary index.
     BuildIndex { partition: u32 },

@@ -12,8 +12,9 @@ use std::fmt::Display;
 use std::io;
 
 /// The error text for data that has valid checksums but an unknown format.
-pub(crate) const UNKNOWN_FORMAT_MESSAGE: &str = "another version of the program wrote it, in a format that this one \
-                                  does not read: run that version";
+pub(crate) const UNKNOWN_FORMAT_MESSAGE: &str = "\
+    another version of the program wrote it, in a format that this one does not read: run that \
+    version";
 
 /// Returns the error for intact data that another version wrote in an unknown format. `what` names
 /// the data.

@@ -61,7 +61,8 @@ pub(crate) struct RaftGroup {
     config: Config,
     pub(crate) raw_node: RawNode<LogStore>,
     last_observed_role: RoleState,
-    /// The number of election timeouts sampled so far. `election_timeout_ticks` is the latest, in ticks.
+    /// The number of election timeouts sampled so far. `election_timeout_ticks` is the latest, in
+    /// ticks.
     timeout_sample_count: u64,
     election_timeout_ticks: usize,
     early_vote_request: EarlyVoteRequest,
@@ -91,8 +92,8 @@ pub(crate) struct RaftGroup {
     /// The proposals received in this iteration of the loop.
     pub(crate) unappended_proposals: Vec<(Entry, ProposalResponder)>,
     commit_waiters: VecDeque<PendingProposal>,
-    /// Batches of proposals passed to the state machine but not applied yet. `applying_proposal_count` is
-    /// the number of proposals in them.
+    /// Batches of proposals passed to the state machine but not applied yet.
+    /// `applying_proposal_count` is the number of proposals in them.
     applying_batches: VecDeque<ApplyingBatch>,
     applying_proposal_count: usize,
     /// The size of the proposals in `commit_waiters` and `applying_batches`.

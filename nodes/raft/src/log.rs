@@ -337,7 +337,8 @@ pub(crate) fn build_raft_snapshot(position: LogPosition, conf: &ConfState) -> Sn
     snapshot
 }
 
-/// Returns the log position of a `Snapshot` built by `build_raft_snapshot`, or `None` for any other.
+/// Returns the log position of a `Snapshot` built by `build_raft_snapshot`, or `None` for any
+/// other.
 pub(crate) fn decode_snapshot_position(snapshot: &Snapshot) -> Option<LogPosition> {
     let chain_hash = u64::from_le_bytes(snapshot.data.as_ref().try_into().ok()?);
     let meta = snapshot.get_metadata();

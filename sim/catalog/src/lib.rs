@@ -1,8 +1,8 @@
 //! The registry of built-in nodes, workloads, faults and checks. Start reading here.
 //!
 //! Nodes are production code and do not depend on the simulator, so each is registered by an entry
-//! in `builtin_node_types()`. Workloads, faults and checks are declared one per file in `workloads/`,
-//! `faults/` and `sim/checks/`, and are listed in those crates.
+//! in `builtin_node_types()`. Workloads, faults and checks are declared one per file in
+//! `workloads/`, `faults/` and `sim/checks/`, and are listed in those crates.
 //!
 //! A node's futures are compiled in the crate that registers it. Registering them here instead of
 //! in `sim/main.rs` means that a change to the command line or to a scenario does not recompile

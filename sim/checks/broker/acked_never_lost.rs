@@ -38,7 +38,7 @@ use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
 use crate::common::entry::define_invariant;
 use crate::common::phase::starts_phase;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every record acknowledged with acks=all can be read back after all brokers lose power \
      simultaneously; with `unclean` in parentheses, even after an unclean leader election; with \
      `harmed`, also after a leader whose disk a fault had corrupted",

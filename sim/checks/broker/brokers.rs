@@ -18,7 +18,7 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures brokers: backpressure_refusals (batches rejected because the group commit queue \
      was busy or full); waits_expired (produce requests that timed out waiting for replicas); \
      watermark_note_p50, watermark_note_p99 (time that a request waited for a high watermark to \
@@ -186,7 +186,7 @@ mod tests {
             );
         }
         assert_eq!(metric_value(&check, "backpressure_refusals"), Some(2));
-        let names = DEFINITION.about;
+        let names = CHECK_DEFINITION.about;
         assert!(check.metrics().iter().all(|m| names.contains(m.name)));
     }
 

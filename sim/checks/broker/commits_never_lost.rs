@@ -20,7 +20,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "an offset fetch never returns less than the consumer group's last acknowledged commit, even \
      after the final fault",
     make_without_argument::<CommitsNeverLost>,

@@ -24,7 +24,7 @@ use crate::broker::partition::{
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "consumers read only records that are durable on every in-sync replica",
     make_without_argument::<ConsumerBelowHighWatermark>,
 );

@@ -19,7 +19,7 @@ use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk}
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "brokers delete records only below the high watermark, and deleted records never reappear",
     make_without_argument::<DeletedStaysDeleted>,
 );

@@ -20,7 +20,7 @@ use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "each leader epoch of a partition is started by one broker in one boot, epochs never \
      decrease, and a leader appends only in its own epoch",
     make_without_argument::<EpochMonotonic>,

@@ -19,7 +19,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_liveness_check, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const DEFINITION: CheckDefinition = define_liveness_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, and while clients keep running, the members of each consumer \
      group reach one generation in which every partition has an owner",
     make_without_argument::<GroupSettles>,

@@ -20,7 +20,7 @@ use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, g
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "the high watermark that consumers see never decreases, even across leader changes and \
      restarts",
     make_without_argument::<HighWatermarkMonotonic>,

@@ -23,7 +23,7 @@ use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "each record of an idempotent producer appears in its partition once, in the producer's order",
     make_without_argument::<IdempotentOnce>,
 );

@@ -14,7 +14,7 @@ use crate::broker::isr_shrunk::isr_resize_predicate;
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a replica that had fallen behind rejoined the ISR", |a| {
         event_counter::<BrokerEvent>(a, isr_expanded_predicate())
     });

@@ -29,7 +29,7 @@ use crate::broker::partition::{
 use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "acks=all waits for the whole ISR, which has at least min.insync.replicas members, and no \
      replica joins the ISR or becomes leader while it lacks records visible to consumers; \
      `unclean` in parentheses allows unclean leader elections",

@@ -15,7 +15,7 @@ use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a leader removed a replica from the ISR", |a| {
         event_counter::<BrokerEvent>(a, isr_shrunk_predicate())
     });

@@ -12,7 +12,7 @@ use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a partition's leadership moved to another broker", |a| {
         event_counter::<BrokerEvent>(a, leader_move_predicate())
     });

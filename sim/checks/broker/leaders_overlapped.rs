@@ -17,7 +17,7 @@ use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 use crate::common::node::termination_cause;
 
-pub const DEFINITION: CheckDefinition = define_coverage_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
     "two brokers considered themselves leader of a partition at the same time",
     |a| event_counter::<BrokerEvent>(a, leader_overlap_predicate()),
 );

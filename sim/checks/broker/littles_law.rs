@@ -22,7 +22,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 /// The allowed difference between the two sides, in thousandths of the left side.
 const TOLERANCE_PER_MILLE: u64 = 50;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "the mean number of records in flight equals their rate times their latency, within 5%",
     make_without_argument::<LittlesLaw>,
 );

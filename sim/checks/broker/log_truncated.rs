@@ -11,7 +11,7 @@ use seed::registry::CheckDefinition;
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a replica truncated records that its leader does not have", |a| {
         event_counter::<BrokerEvent>(a, is_truncation)
     });

@@ -1,4 +1,5 @@
-//! Checks of the Kafka-compatible broker: partition logs, in-sync replicas, producers and consumer groups.
+//! Checks of the Kafka-compatible broker: partition logs, in-sync replicas, producers and consumer
+//! groups.
 
 // Shared by the checks below.
 mod candidates;

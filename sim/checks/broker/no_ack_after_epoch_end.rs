@@ -19,7 +19,7 @@ use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, g
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "only a leader acknowledges records, and every later leader starts with all records that \
      were acknowledged with acks=all",
     make_without_argument::<NoAckAfterEpochEnd>,

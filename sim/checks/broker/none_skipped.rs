@@ -19,7 +19,7 @@ use seed::registry::CheckDefinition;
 use crate::broker::readers::ProcessedOffsets;
 use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a consumer group processes every record before it commits an offset past it",
     make_without_argument::<NoneSkipped>,
 );

@@ -23,7 +23,7 @@ use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "each offset of a partition is assigned to exactly one record, and no offset is skipped",
     make_without_argument::<OffsetsUniqueAndGapless>,
 );

@@ -15,7 +15,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "an offset commit is rejected if the consumer sent it after its group had started a later \
      generation",
     make_without_argument::<OldGenerationFenced>,

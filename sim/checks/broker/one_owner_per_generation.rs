@@ -15,7 +15,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no partition is assigned to two members in the same generation of a consumer group",
     make_without_argument::<OneOwnerPerGeneration>,
 );

@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 use crate::broker::partition::PerPartition;
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures consumer groups: generations; records_consumed; records_doubled (records processed \
      more than once); commits_refused",
     make_without_argument::<GroupMetrics>,

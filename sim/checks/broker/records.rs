@@ -17,7 +17,7 @@ use crate::broker::flow::InFlightTracker;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::statistics::milli_rate_per_second;
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures producers: records_acked, records_failed, records_unfinished; record_rate \
      (acknowledged records per second of load); record_p50, record_p99, record_max, record_mean \
      (latency from submission to acknowledgement); batch_records_mean (records per batch); \
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(value("failed_share"), Some(0));
         assert_eq!(value("failed_per_million"), Some(0));
         assert_eq!(scaled_ratio(6, 39_185, 1_000_000), Some(153));
-        assert!(measures.iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(measures.iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use seed::registry::CheckDefinition;
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition = define_coverage_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
     "a resent batch was acknowledged without being written a second time",
     |a| event_counter::<BrokerEvent>(a, is_duplicate_ack),
 );

@@ -22,7 +22,7 @@ use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, g
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "below the high watermark all replicas hold the same batches, and no replica truncates them",
     make_without_argument::<ReplicasEqualBelowHighWatermark>,
 );

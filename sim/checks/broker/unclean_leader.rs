@@ -12,7 +12,7 @@ use seed::registry::CheckDefinition;
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("an out-of-sync replica became the leader of a partition", |a| {
         event_counter::<BrokerEvent>(a, is_unclean_election)
     });

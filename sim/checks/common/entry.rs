@@ -1,4 +1,4 @@
-//! Constructors for a check's `DEFINITION`, its entry in the registry.
+//! Constructors for a check's `CHECK_DEFINITION`, its entry in the registry.
 
 use seed::check::Check;
 use seed::registry::{CheckDefinition, MakeCheck, PropertyKind};

@@ -10,7 +10,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a checkpoint writes at most 90% of the page memory, and at least 75% if it was triggered by \
      too many dirty pages",
     make_without_argument::<CheckpointSizes>,

@@ -15,7 +15,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures health: 3 (excellent), 2 (good) or 1 (poor), by the rules of the report \
      `datastreamer`",
     make_without_argument::<GridHealth>,
@@ -23,8 +23,8 @@ pub const DEFINITION: CheckDefinition = define_metric_group(
 
 /// The grade is poor above this number of lease update failures, or of repeated appends.
 const GOOD_GRADE_FAILURES_MAX: u64 = 100;
-/// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY_BYTES` bytes of
-/// memory.
+/// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY_BYTES` bytes
+/// of memory.
 const CHECKPOINT_BYTES_PER_SEC_MIN: u64 = 10_000_000;
 const REFERENCE_MEMORY_BYTES: u64 = 130_048 * 16 * 1024;
 

@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures the grid's leases: lease_failures, lease_slow, lease_update_max, leases_expired, \
      primary_changes, peers_unavailable, appends_repeated, warnings",
     make_without_argument::<GridLeaseMetrics>,
@@ -106,6 +106,6 @@ mod tests {
         check.record(&RaftEvent::AppendRepeated { group: 3, last: 5, committed: 5 });
         let values: Vec<u64> = check.metrics().iter().map(|m| m.value).collect();
         assert_eq!(values, [1, 0, 7, 0, 0, 1, 1, 3]);
-        assert!(check.metrics().iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(check.metrics().iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 }

@@ -12,7 +12,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures the grid's page memory: checkpoints_min, checkpoints_max, log_flushes_min, \
      log_flushes_max (per node); checkpoint_pages_min, checkpoint_pages_max, checkpoint_max, \
      checkpoint_speed_min, checkpoint_speed_max (over all checkpoints); checkpoint_slowest_min, \
@@ -154,6 +154,6 @@ mod tests {
             (8_192_000, 4_000_000_000)
         );
         assert_eq!(value("checkpoint_slowest_min"), 1_000_000_000);
-        assert!(all.iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(all.iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 }

@@ -9,7 +9,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a streaming client never has more rows in flight than its settings allow",
     make_without_argument::<RowsInFlightBounded>,
 );

@@ -10,7 +10,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a partition's indexes contain each row of its table exactly once, and rows match what was \
      sent",
     make_without_argument::<IndexConsistent>,

@@ -25,7 +25,7 @@ use crate::common::entry::define_invariant;
 /// The default interval between runs of the lease updater.
 pub(crate) const DEFAULT_UPDATE_INTERVAL_NS: u64 = 500_000_000;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "one lease update fails for every 500 ms (or the interval in parentheses) that a successful \
      update spent waiting for its response",
     make_check,

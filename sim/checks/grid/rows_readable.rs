@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "the table contains all rows of acknowledged batches, and no rows that were never sent",
     make_without_argument::<RowsReadable>,
 );

@@ -14,7 +14,7 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::starts_phase;
 use crate::common::statistics::milli_rate_per_second;
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures a streaming client: load_time, stream_time, rows_loaded, row_rate, \
      stream_in_flight_max, completions_cv, batches_failed, batches_repeated, rows_acked, \
      rows_unacked",
@@ -159,6 +159,6 @@ mod tests {
         check.record(2_000_000_000, &LoadClientEvent::Loaded { rows: 5 });
         let all = check.metrics();
         assert_eq!(all.len(), 10);
-        assert!(all.iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(all.iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 }

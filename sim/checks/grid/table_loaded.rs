@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_liveness_check, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_liveness_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "a streaming client eventually loads all its rows into the table",
     make_without_argument::<TableLoaded>,
 );

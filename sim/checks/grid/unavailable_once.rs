@@ -12,7 +12,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node warns at most once per boot that a single-replica group is unavailable",
     make_without_argument::<UnavailableWarnedOnce>,
 );

@@ -15,7 +15,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::phase::starts_phase;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a client's command exits with 0 after all faults are healed and all nodes have restarted",
     make_without_argument::<CommandSucceeds>,
 );

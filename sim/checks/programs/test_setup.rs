@@ -17,7 +17,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::generic::client::history::ClientHistory;
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "has no metrics; detects client output that cannot be checked, and setups in which no client \
      succeeds",
     make_without_argument::<SetupMistakeDetector>,

@@ -10,7 +10,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "counts the unsupported syscalls that programs make; a run with one cannot pass",
     make_without_argument::<UnsupportedSyscalls>,
 );

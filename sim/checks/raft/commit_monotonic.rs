@@ -17,7 +17,7 @@ use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 use crate::raft::log_matching::LogIndexWindow;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node's commit index never decreases, and all nodes agree on the committed entries",
     make_without_argument::<CommitMonotonic>,
 );

@@ -17,7 +17,7 @@ use crate::common::node::node_name;
 use crate::raft::configs::MembershipConfig;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "all nodes go through the same configurations, use each only after it is committed, and \
      change voters only through a joint configuration",
     make_without_argument::<ConfigAgreed>,

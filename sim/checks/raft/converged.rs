@@ -19,7 +19,7 @@ use crate::common::node::{node_name, termination_cause};
 use crate::raft::configs::MembershipTracker;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_liveness_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, all members apply the same log up to the commit index",
     make_without_argument::<Converged>,
 );

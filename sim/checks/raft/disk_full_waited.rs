@@ -11,7 +11,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a node waited for disk space and then resumed", |a| {
         raft_event_counter(a, is_disk_full_resume_event)
     });

@@ -16,7 +16,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_invariant("a term has at most one leader", make_without_argument::<ElectionSafety>);
 
 /// The winner of each (group, term).

@@ -22,7 +22,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::node::termination_cause;
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures one election, from the first leader failure or else from the boot of all nodes: \
      election_won (until a stable leader is elected), election_heard (until its first follower), \
      elections_split (terms in between without a winner)",

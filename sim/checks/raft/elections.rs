@@ -27,7 +27,7 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::node::termination_cause;
 use crate::raft::configs::MembershipTracker;
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures elections: elections (terms started), reelections (those after the first leader), \
      needless_elections (reelections with no node down or paused and no link partitioned for the \
      preceding second), leader_changes, no_leader_total and no_leader_max (total and longest \

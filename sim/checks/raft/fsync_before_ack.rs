@@ -23,7 +23,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node acknowledges a log entry only once it would survive a power loss",
     make_without_argument::<FsyncBeforeAck>,
 );

@@ -1,6 +1,7 @@
 //! Group ids in findings.
 
-/// The group id of the grid's partition 0. The offset separates partition leases from Raft groups' leases.
+/// The group id of the grid's partition 0. The offset separates partition leases from Raft groups'
+/// leases.
 pub(super) const PARTITION_GROUP_ID_BASE: u32 = 1 << 16;
 
 /// A suffix such as ` of group 3`. It is empty for group 1, which is the only group of most nodes.

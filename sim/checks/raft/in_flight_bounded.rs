@@ -15,7 +15,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "the data that a node has queued for one peer never exceeds the size in parentheses",
     make_check,
 );

@@ -18,7 +18,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a leader never overwrites or deletes entries of its own log",
     make_without_argument::<LeaderAppendOnly>,
 );

@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("another node became the leader", |a| {
         raft_event_counter(a, leader_change_predicate())
     });

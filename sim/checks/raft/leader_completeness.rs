@@ -18,7 +18,7 @@ use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 use crate::raft::log_matching::LogIndexWindow;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a new leader's log contains every entry that was committed in earlier terms",
     make_without_argument::<LeaderCompleteness>,
 );

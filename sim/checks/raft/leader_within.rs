@@ -19,7 +19,7 @@ use crate::common::entry::define_liveness_check;
 use crate::common::phase::starts_phase;
 use crate::raft::elections::{GroupLeadership, LeadershipTracker};
 
-pub const DEFINITION: CheckDefinition = define_liveness_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, there is a leader within the time in parentheses",
     make_check,
 );

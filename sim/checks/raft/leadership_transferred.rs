@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
-pub const DEFINITION: CheckDefinition = define_coverage_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
     "a leader transferred leadership, and the target became the next leader",
     |a| raft_event_counter(a, transfer_done_predicate()),
 );

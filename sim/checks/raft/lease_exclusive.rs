@@ -29,7 +29,7 @@ use crate::common::node::{node_name, termination_cause};
 use crate::optional::partition_lease::{self, GridEvent};
 use crate::raft::group::{PARTITION_GROUP_ID_BASE, format_group_suffix};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "in true time, at most one node holds a lease, no other node is elected while it is valid, \
      and no node serves reads under an expired lease",
     make_without_argument::<LeaseExclusive>,

@@ -1,9 +1,9 @@
 //! Metrics of the time without a valid lease, and of the reads served under leases.
 //!
 //! Leases are tracked in virtual time, as in `lease_exclusive`. Gaps count from the first lease to
-//! the start of the heal phase. `lease_gap_total` is their sum and `lease_gap_max` the longest, over
-//! all groups. `lease_reads` counts the reads served under a lease. A run without leases has none
-//! of these metrics.
+//! the start of the heal phase. `lease_gap_total` is their sum and `lease_gap_max` the longest,
+//! over all groups. `lease_reads` counts the reads served under a lease. A run without leases has
+//! none of these metrics.
 //!
 //! If a clock's drift changes between a lease's expiry and the next event of the run, the computed
 //! expiry is slightly off.
@@ -21,7 +21,7 @@ use crate::raft::elections::GapTracker;
 use crate::raft::group::PARTITION_GROUP_ID_BASE;
 use crate::raft::lease_exclusive::{LeaseTracker, ReportedLease, expiry_in_virtual_time};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures leases, if there are any: lease_gap_max and lease_gap_total (longest and total \
      time without a valid lease, from the first lease to the start of the heal phase), lease_reads \
      (reads served under a lease)",
@@ -176,6 +176,6 @@ mod tests {
     #[test]
     fn description_lists_every_metric() {
         let check = run_check(&[(50, 0, lease_held_event(1, 90))]);
-        assert!(check.metrics(60).iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(check.metrics(60).iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 }

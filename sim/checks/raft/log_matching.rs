@@ -3,8 +3,8 @@
 //! comparison per event.
 //!
 //! Logs are compared wherever a node reports a position: at the end of each append, and at
-//! elections, commits and installed snapshots. Positions more than `LOG_WINDOW_LEN` behind the newest
-//! are forgotten. Source: Raft, section 5.3, "Log Matching".
+//! elections, commits and installed snapshots. Positions more than `LOG_WINDOW_LEN` behind the
+//! newest are forgotten. Source: Raft, section 5.3, "Log Matching".
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +16,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "if two logs contain an entry with the same index and term, they are identical up to that \
      entry",
     make_without_argument::<LogMatching>,

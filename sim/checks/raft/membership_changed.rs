@@ -14,7 +14,7 @@ use crate::common::entry::define_coverage_check;
 use crate::raft::configs::MembershipConfig;
 use crate::raft::counter::raft_event_counter;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a node completed a membership change", |a| {
         raft_event_counter(a, leave_joint_predicate())
     });

@@ -1,5 +1,5 @@
-//! Checks of any node that is built on `raft-driver`: elections, log replication, membership, snapshots,
-//! leases and the WAL.
+//! Checks of any node that is built on `raft-driver`: elections, log replication, membership,
+//! snapshots, leases and the WAL.
 
 // Shared by the checks below.
 mod configs;

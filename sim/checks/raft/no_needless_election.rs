@@ -22,7 +22,7 @@ use crate::common::node::node_name;
 use crate::common::phase::starts_phase;
 use crate::raft::elections::{ElectionGracePeriod, LeadershipTracker};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "after the first leader, no node starts an election unless a node was down or paused or a \
      link was partitioned within the last second (or the time in parentheses); for scenarios \
      whose delays stay below half the election timeout",

@@ -16,7 +16,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no membership change is appended to a log while an earlier one in it is uncommitted",
     make_without_argument::<OneConfigChangeAtATime>,
 );

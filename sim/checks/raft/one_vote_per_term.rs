@@ -17,7 +17,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node grants at most one vote per term, even across restarts",
     make_without_argument::<OneVotePerTerm>,
 );

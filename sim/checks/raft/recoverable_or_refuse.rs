@@ -28,7 +28,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node with a damaged disk either stops or recovers every entry, term and vote that it \
      promised",
     make_without_argument::<RecoverableOrRefuse>,

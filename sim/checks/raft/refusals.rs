@@ -9,7 +9,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
      snapshots_failed (local snapshots that failed), restores_failed (snapshots not restored for \
      lack of memory)",

@@ -18,7 +18,7 @@ use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "entries that a leader has overwritten do not reappear after a reboot, once the node has \
      acknowledged the new ones",
     make_without_argument::<ReplacedEntriesStayGone>,

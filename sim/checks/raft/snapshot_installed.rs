@@ -10,7 +10,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_coverage_check;
 use crate::raft::counter::raft_event_counter;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a node installed a snapshot from a peer", |a| {
         raft_event_counter(a, is_snapshot_install)
     });

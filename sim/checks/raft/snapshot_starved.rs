@@ -17,7 +17,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_coverage_check, make_without_argument};
 use crate::common::node::termination_cause;
 
-pub const DEFINITION: CheckDefinition = define_coverage_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
     "a consensus loop was delayed by more than a heartbeat interval while its host took a snapshot",
     make_without_argument::<LoopStarvedBySnapshot>,
 );

@@ -12,7 +12,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures snapshots: snapshots (local snapshots that became durable), snapshot_max (longest \
      time from start to durability), snapshots_installed (received from a peer), snapshot_1 to \
      snapshot_5 (time to serialise a host's first to fifth snapshot)",

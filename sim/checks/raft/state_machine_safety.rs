@@ -17,7 +17,7 @@ use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 use crate::raft::log_matching::LogIndexWindow;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "all nodes apply the same entries in the same order, exactly once, and reach the same state",
     make_without_argument::<StateMachineSafety>,
 );

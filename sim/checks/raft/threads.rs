@@ -9,7 +9,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures consensus loop delays: thread_late_max (the longest), thread_late_count (how many \
      exceeded the heartbeat interval)",
     make_without_argument::<LoopDelayMetrics>,

@@ -14,7 +14,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node never has more tasks, or more requests waiting for a proposal or read, than the \
      number in parentheses",
     make_check,

@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures log files and power losses: wal_segments_max and wal_bytes_max (peak files and \
      bytes on one node), tails_lost (power losses that discarded bytes), lost_bytes (total \
      discarded), tail_cuts (torn log tails truncated at boot)",
@@ -102,7 +102,12 @@ mod tests {
 
     #[test]
     fn description_lists_every_metric() {
-        assert!(WalMetrics::default().metrics(0).iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(
+            WalMetrics::default()
+                .metrics(0)
+                .iter()
+                .all(|m| CHECK_DEFINITION.about.contains(m.name))
+        );
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
 use crate::raft::wal::WAL_DIR;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_invariant("a node's log files never exceed the size in parentheses", make_check);
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {

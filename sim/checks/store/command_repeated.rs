@@ -11,7 +11,7 @@ use store::event::StoreEvent;
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a client's duplicate command was answered from its session", |a| {
         event_counter::<StoreEvent>(a, is_duplicate_command)
     });

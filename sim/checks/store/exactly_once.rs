@@ -20,7 +20,7 @@ use store::event::StoreEvent;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "each operation of a client session takes effect at exactly one log index, on all nodes and \
      across restarts",
     make_without_argument::<ExactlyOnce>,

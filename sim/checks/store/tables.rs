@@ -16,7 +16,7 @@ use store::event::StoreEvent;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures the store's table and batches: table_written_bytes, table_bytes_max, disk_used_max \
      (all files) and written_bytes (log, table and snapshots), each as the maximum over all \
      nodes; batch_mean (commands per batch) and batches_given_up (not applied in time); for \
@@ -162,7 +162,7 @@ mod tests {
             (metric_value(&all, "table_bytes_max"), metric_value(&all, "disk_used_max")),
             (Some(7), Some(30))
         );
-        assert!(all.iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(all.iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 
     #[test]

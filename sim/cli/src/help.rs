@@ -25,7 +25,9 @@ pub const EXTRA_COMMAND_GROUPS: [CommandGroup; 3] = [
 ];
 
 /// The program's one-line description.
-pub const ABOUT: &str = "Deterministic simulation testing for clusters: Rust nodes on madsim, and unmodified Linux programs.";
+pub const ABOUT: &str = "\
+    Deterministic simulation testing for clusters: Rust nodes on madsim, and unmodified Linux \
+    programs.";
 
 /// The description of the exit codes.
 pub const EXIT_CODES_HELP: &str = "\

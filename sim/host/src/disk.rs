@@ -128,13 +128,14 @@ impl File {
     }
 
     /// Makes durable a file that an earlier process wrote. `tail` is what the caller has read from
-    /// `offset` to the end; the bytes before it must be known to be durable. Recovery calls this before
-    /// it relies on `tail`.
+    /// `offset` to the end; the bytes before it must be known to be durable. Recovery calls this
+    /// before it relies on `tail`.
     ///
-    /// [`File::sync`] is not enough: after a failed fsync Linux marks the pages clean and keeps serving them,
-    /// and the next fsync succeeds without writing them. Nor may the tail simply be written again, because a
-    /// power loss during that write could tear sectors that were durable. So this compares `tail` with the
-    /// device, and writes only from the first byte that the device lacks. Normally it writes nothing.
+    /// [`File::sync`] is not enough: after a failed fsync Linux marks the pages clean and keeps
+    /// serving them, and the next fsync succeeds without writing them. Nor may the tail simply be
+    /// written again, because a power loss during that write could tear sectors that were durable.
+    /// So this compares `tail` with the device, and writes only from the first byte that the device
+    /// lacks. Normally it writes nothing.
     pub async fn make_durable(&self, class: IoClass, offset: u64, tail: &Chunks) -> io::Result<()> {
         self.sync(class).await?;
         let len = tail.len();

@@ -95,8 +95,8 @@ impl Reservation {
     /// releases the difference.
     ///
     /// # Errors
-    /// The same as for [`Memory::reserve`], applied to the added bytes. On error, the reservation is
-    /// unchanged.
+    /// The same as for [`Memory::reserve`], applied to the added bytes. On error, the reservation
+    /// is unchanged.
     pub fn resize(&mut self, bytes: u64) -> io::Result<()> {
         if bytes != self.bytes {
             self.backend.memory(MemoryOp::Resize { claim: self.id, bytes })?;

@@ -1,8 +1,8 @@
 //! Named threads. A task stays on the thread on which it was spawned. While a task occupies its
-//! thread in [`Thread::run_job`] or [`Thread::block_on`], no other task on that thread is polled. This
-//! models snapshot starvation, for example: a long `run_job` delays the task that responds to
-//! heartbeats on the same thread. `run_job` also occupies a core. `block_on` does not, because it models a
-//! blocking syscall.
+//! thread in [`Thread::run_job`] or [`Thread::block_on`], no other task on that thread is polled.
+//! This models snapshot starvation, for example: a long `run_job` delays the task that responds to
+//! heartbeats on the same thread. `run_job` also occupies a core. `block_on` does not, because it
+//! models a blocking syscall.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -3,10 +3,11 @@
 //! without a result are dropped.
 //!
 //! Four tables drive pruning. For each value they count the remaining operations that must observe
-//! it (`needed_value_class`), could use it (`wanted_value_class`), have a result that depends on not observing
-//! it (`excluded_value_class`), and produce it (`produced_value_class`). The counts are exact if nothing is
-//! appended. With appends, pruning uses the prefixes of read results and the positions returned by
-//! appends. Operations with the same `effect_id` differ only in their time intervals.
+//! it (`needed_value_class`), could use it (`wanted_value_class`), have a result that depends on
+//! not observing it (`excluded_value_class`), and produce it (`produced_value_class`). The counts
+//! are exact if nothing is appended. With appends, pruning uses the prefixes of read results and
+//! the positions returned by appends. Operations with the same `effect_id` differ only in their
+//! time intervals.
 
 mod program_order;
 

@@ -17,7 +17,8 @@ use crate::search::{LinearizationSearch, SearchStrategy};
 pub(crate) enum SearchResult {
     /// A linearization, as the tasks' operation indices.
     Linearizable(Vec<usize>),
-    /// No linearization exists. All operations that returned before `furthest_position` can be linearized.
+    /// No linearization exists. All operations that returned before `furthest_position` can be
+    /// linearized.
     NotLinearizable { furthest_position: i64 },
     /// The budget ran out before a verdict.
     BudgetExhausted,

@@ -1,8 +1,8 @@
 //! Finds the instant after which a failing seed was bound to fail.
 //!
-//! [`find`] is the entry point. It calls [`search_instants`], which reruns the seed with fresh randomness
-//! from each of a series of instants (the *ladder*). [`knee`] then picks the interval in which the
-//! fraction of failing runs rises.
+//! [`find`] is the entry point. It calls [`search_instants`], which reruns the seed with fresh
+//! randomness from each of a series of instants (the *ladder*). [`knee`] then picks the interval in
+//! which the fraction of failing runs rises.
 
 mod find;
 mod ladder;

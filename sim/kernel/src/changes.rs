@@ -71,8 +71,8 @@ impl RunOverrides {
         }
     }
 
-    /// Rejects a plan from a pipe whose injected bugs or settings [`RunOverrides::merge_plan_settings`] could not
-    /// apply.
+    /// Rejects a plan from a pipe whose injected bugs or settings
+    /// [`RunOverrides::merge_plan_settings`] could not apply.
     pub(crate) fn check_plan_settings_merged(&self, expect: &ExpectedOutcome) -> Result<(), Error> {
         let is_set = |set: &String| {
             split_setting(set)

@@ -25,7 +25,8 @@ pub(crate) fn scenario_digest(scenario: &Scenario, wanted: impl Fn(&str) -> bool
     digest
 }
 
-/// A hash of everything that a run reads besides its seed: the scenario's values, the plan and the options.
+/// A hash of everything that a run reads besides its seed: the scenario's values, the plan and the
+/// options.
 pub fn inputs_hash(scenario: &Scenario, options: &Options) -> String {
     let mut digest = scenario_digest(scenario, |_| true);
     let Options { weave, plants, mute, plan, branch, explore, .. } = options;

@@ -16,7 +16,8 @@ use crate::error::Error;
 use reading::HistoryReader;
 pub use tally::{HistoryCheckEvent, HistoryTally};
 
-/// Checks the histories of a file. Each verdict is added to `tally` and passed to `on_event` immediately.
+/// Checks the histories of a file. Each verdict is added to `tally` and passed to `on_event`
+/// immediately.
 pub fn check_history_file(
     path: &Path,
     options: &Options,
@@ -30,8 +31,9 @@ pub fn check_history_file(
     reading.finish(true)
 }
 
-/// Like [`check_history_file`], for a file that is still being written. Returns at the first violation that no later line
-/// can undo, when the history ends, or when the file has not grown for `idle`.
+/// Like [`check_history_file`], for a file that is still being written. Returns at the first
+/// violation that no later line can undo, when the history ends, or when the file has not grown for
+/// `idle`.
 pub fn follow_history_file(
     path: &Path,
     idle: Duration,

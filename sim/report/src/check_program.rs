@@ -1,4 +1,5 @@
-//! The output of `check-program`: the unsupported syscalls that a program and its libraries may make.
+//! The output of `check-program`: the unsupported syscalls that a program and its libraries may
+//! make.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! The output of `diff`: the first entry that differs, and then, for each host, the last entries that both
-//! runs share and how each run continues.
+//! The output of `diff`: the first entry that differs, and then, for each host, the last entries
+//! that both runs share and how each run continues.
 
 use kernel::diff::DiffResult;
 use kernel::digest::DigestEntry;

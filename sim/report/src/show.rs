@@ -1,5 +1,5 @@
-//! The output of `show`: the effective values of a scenario, under the keys that `--set` takes, or the cells
-//! of a study.
+//! The output of `show`: the effective values of a scenario, under the keys that `--set` takes, or
+//! the cells of a study.
 
 use kernel::draw::RandomStreams;
 use kernel::plan::{Plan, PlannedFault};

@@ -55,8 +55,8 @@ pub fn render_text(session: &Session, result: &TourResult) -> String {
     text
 }
 
-/// Returns the metrics for the table: those in `PREFERRED_METRICS` that some run has, or else the scenarios'
-/// own columns.
+/// Returns the metrics for the table: those in `PREFERRED_METRICS` that some run has, or else the
+/// scenarios' own columns.
 fn select_metric_columns(stops: &[TourStop]) -> Vec<String> {
     let has = |name: &str| stops.iter().any(|s| s.failing_run.outcome.measure(name).is_some());
     let mut columns: Vec<String> =

@@ -5,8 +5,8 @@
 //! are split into 20 disjoint ranges, and the search of a range ends at its first catch, which
 //! gives 20 independent waiting times for each bug.
 //!
-//! Ranges are interleaved across bugs, so a search that runs out of time still has results for all of them. A
-//! seed that cannot be run is not a miss: it ends the search with an error.
+//! Ranges are interleaved across bugs, so a search that runs out of time still has results for all
+//! of them. A seed that cannot be run is not a miss: it ends the search with an error.
 
 mod guide;
 mod json;

@@ -1,8 +1,8 @@
 //! Finds published outages by symptom, and runs the scenarios that reproduce them.
 //!
-//! Listing incidents runs nothing unless [`IncidentQuery::should_run`] is set: the listed symptoms are those that
-//! the scenario must show in a sweep. An incident that is selected by name is always run, with and
-//! without its fix.
+//! Listing incidents runs nothing unless [`IncidentQuery::should_run`] is set: the listed symptoms
+//! are those that the scenario must show in a sweep. An incident that is selected by name is always
+//! run, with and without its fix.
 //!
 //! Not modelled: scale. A threshold that suits a run of seconds may not suit an outage of hours.
 

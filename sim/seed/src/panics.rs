@@ -78,8 +78,8 @@ pub(crate) fn catch_node_panic<T>(work: impl FnOnce() -> T) -> Result<T, String>
     result.map_err(|_| LAST_PANIC.take().unwrap_or_default().message)
 }
 
-/// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside [`run_as_simulator_code`]
-/// continues to unwind.
+/// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside
+/// [`run_as_simulator_code`] continues to unwind.
 pub(crate) fn catch_madsim_task_panic<T>(block_on: impl FnOnce() -> T) -> Result<T, CaughtPanic> {
     RUNNING_CODE_KIND.set(RunningCodeKind::MadsimTask);
     let result = catch_unwind(AssertUnwindSafe(block_on));

@@ -1,9 +1,10 @@
-//! Parses one line of a client's output. A line is one of three things: an operation, ordinary output, or
-//! something that looks like an operation and is not valid. The last is an error, because ignoring it would
-//! leave the operation unchecked.
+//! Parses one line of a client's output. A line is one of three things: an operation, ordinary
+//! output, or something that looks like an operation and is not valid. The last is an error,
+//! because ignoring it would leave the operation unchecked.
 //!
-//! Two forms are operations. An *event* is Jepsen's, in JSON or EDN: `{"type": "invoke", "f": "read", ..}`.
-//! The *short form* reports a whole operation after the fact: `{"f": "write", "key": "a", "in": 1}`.
+//! Two forms are operations. An *event* is Jepsen's, in JSON or EDN: `{"type": "invoke", "f":
+//! "read", ..}`. The *short form* reports a whole operation after the fact: `{"f": "write", "key":
+//! "a", "in": 1}`.
 
 use host::settings::suggest_spelling;
 use judge::Datum;
@@ -190,7 +191,8 @@ fn parse_op_status(status: Option<&Value>) -> Result<JepsenEventType, String> {
     }
 }
 
-/// In the short form a value equals its own JSON text, because many servers return every value as a string.
+/// In the short form a value equals its own JSON text, because many servers return every value as a
+/// string.
 fn short_form_datum(value: &Value) -> Datum {
     let spelled = value.as_str().and_then(|text| {
         let parsed: Value = serde_json::from_str(text).ok()?;

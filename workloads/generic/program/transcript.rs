@@ -15,8 +15,9 @@ use crate::generic::reporter::{HistoryRecorder, PendingOperation};
 /// The maximum number of characters quoted from a rejected line.
 const QUOTED_CHARS_MAX: usize = 200;
 
-const BUFFERED_OUTPUT_HINT: &str = "an invocation and its completion arrived in one write, so their times are unknown; \
-    stdout is not a terminal, so flush it after each line (Python: `print(.., flush=True)`), and print the \
+const BUFFERED_OUTPUT_HINT: &str = "\
+    an invocation and its completion arrived in one write, so their times are unknown; stdout is \
+    not a terminal, so flush it after each line (Python: `print(.., flush=True)`), and print the \
     invocation before the request is sent";
 
 /// Identifies one write to stdout or stderr: whether it went to stdout, and its number.

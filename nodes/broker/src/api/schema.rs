@@ -45,7 +45,8 @@ impl StructSchema {
     }
 }
 
-/// A message's schema. `first_flexible_version` is the first version with compact lengths and tagged fields.
+/// A message's schema. `first_flexible_version` is the first version with compact lengths and
+/// tagged fields.
 pub(crate) struct MessageSchema {
     pub(crate) first_flexible_version: i16,
     pub(crate) body: &'static StructSchema,

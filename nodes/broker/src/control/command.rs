@@ -17,8 +17,8 @@ pub(crate) const MAX_HOSTS: usize = 64;
 /// The maximum length of a topic name, in bytes.
 pub(crate) const MAX_TOPIC_NAME_LEN: usize = 249;
 
-/// The maximum partition count of `MetadataCommand::CreateTopic`. This was the per-topic limit in the first
-/// version.
+/// The maximum partition count of `MetadataCommand::CreateTopic`. This was the per-topic limit in
+/// the first version.
 pub(crate) const MAX_V1_PARTITIONS: u32 = 64;
 /// The maximum number of high watermarks in one command.
 pub(crate) const MAX_WATERMARKS_PER_COMMAND: usize = 1024;
@@ -50,8 +50,9 @@ coded! {
     /// An entry of the metadata log.
     MetadataCommand {
         /// Registers one boot of a broker. `incarnation` is chosen randomly at boot, so that
-        /// duplicates can be detected. With `keep_leader_epochs` (an injected bug), the broker keeps leading its
-        /// partitions in their old leader epochs. `disk_empty` means that it found no log on its disk.
+        /// duplicates can be detected. With `keep_leader_epochs` (an injected bug), the broker
+        /// keeps leading its partitions in their old leader epochs. `disk_empty` means that it
+        /// found no log on its disk.
         1 RegisterBroker { broker: i32, incarnation: u128, election: ElectionPolicy, keep_leader_epochs: bool, disk_empty: bool }
         /// Fences a broker.
         2 FenceBroker { broker: i32, broker_epoch: i64, election: ElectionPolicy }
@@ -67,15 +68,16 @@ coded! {
         /// Raises high watermarks. Each item is a topic id, a partition index and a lower bound for
         /// the high watermark.
         6 RaiseWatermarks { watermarks: Vec<(u64, u32, i64)> }
-        /// Allocates a block of producer ids to a broker. With `restart_from_zero` (an injected bug),
-        /// allocation restarts from 0.
+        /// Allocates a block of producer ids to a broker. With `restart_from_zero` (an injected
+        /// bug), allocation restarts from 0.
         7 AllocateProducerIds { broker: i32, broker_epoch: i64, count: u32, restart_from_zero: bool }
         /// A consumer group entry of the given kind (see `groups::entry`). The entry itself is in
         /// the proposal's payload.
         8 ApplyGroupEntry { kind: u8 }
         /// Deletes a topic and all its data.
         9 DeleteTopic { topic_id: u64 }
-        /// Creates a topic that has setting overrides, or more partitions than `CreateTopic` allows.
+        /// Creates a topic that has setting overrides, or more partitions than `CreateTopic`
+        /// allows.
         10 CreateTopicV2 { placement_host_count: u8, partitions: u32, replication: u8, settings: TopicOverrides, name: Arc<str> }
         /// Grows a topic to `total_partitions` partitions, with new replicas placed on hosts 1 to
         /// `placement_host_count`.

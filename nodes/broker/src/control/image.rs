@@ -1,7 +1,7 @@
 //! The cluster metadata: the brokers and their liveness, the topics, each partition's leader,
-//! leader epoch and ISR, and the next producer id. [`MetadataImage::apply`] applies every replicated change,
-//! and is a pure function of the image and the command. All controller decisions are made here, so
-//! a deposed controller can at worst propose a command that the image rejects.
+//! leader epoch and ISR, and the next producer id. [`MetadataImage::apply`] applies every
+//! replicated change, and is a pure function of the image and the command. All controller decisions
+//! are made here, so a deposed controller can at worst propose a command that the image rejects.
 //!
 //! The rules are those of Kafka with KRaft:
 //!

@@ -119,8 +119,8 @@ pub(crate) struct ControlPlaneShared {
     producer_ids: tokio::sync::Mutex<ProducerIdBlock>,
 }
 
-/// Starts the metadata Raft group. The broker is not registered yet: call `ControlPlane::register_broker`, then
-/// `ControlPlane::spawn_tasks`.
+/// Starts the metadata Raft group. The broker is not registered yet: call
+/// `ControlPlane::register_broker`, then `ControlPlane::spawn_tasks`.
 pub(crate) async fn start_control_plane(
     host: &Host,
     config: &Config,

@@ -1,6 +1,6 @@
-//! What an application records about its producer's queue. A batch becomes a client operation only when it
-//! is first sent or expires, so these events are the only sign of records that wait during an outage.
-//! The metrics `no_ack_max` and `records_unfinished` depend on them.
+//! What an application records about its producer's queue. A batch becomes a client operation only
+//! when it is first sent or expires, so these events are the only sign of records that wait during
+//! an outage. The metrics `no_ack_max` and `records_unfinished` depend on them.
 
 use host::human::format_count;
 

@@ -1,9 +1,9 @@
 //! Elections between nodes that disagree about who the voters are.
 //!
 //! A node that missed a membership change campaigns among the old voters, and without pre-vote each
-//! campaign raises its term. The candidate that can win may not be one of those voters, and so does not
-//! notice. If it needs the stale node's vote, each of its requests finds that the stale node has
-//! already voted for itself in that term, and only luck ends the race.
+//! campaign raises its term. The candidate that can win may not be one of those voters, and so does
+//! not notice. If it needs the stale node's vote, each of its requests finds that the stale node
+//! has already voted for itself in that term, and only luck ends the race.
 //!
 //! So a node without a leader defers to a candidate that is not among its voters and has a longer
 //! log. It stops its election timer for one maximum election timeout, which is enough for the

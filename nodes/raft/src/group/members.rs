@@ -46,7 +46,8 @@ impl PendingMembershipChange {
 
 #[derive(Clone, Copy)]
 enum MembershipChangeStage {
-    /// The new voters are, or are becoming, learners. They must replicate the log up to `target_index`.
+    /// The new voters are, or are becoming, learners. They must replicate the log up to
+    /// `target_index`.
     CatchingUp { target_index: u64, deadline: Mono },
     /// The group is entering or leaving the joint configuration for the target.
     JointConsensus,

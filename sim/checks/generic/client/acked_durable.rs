@@ -30,7 +30,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_invariant;
 use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every acknowledged write can be read back after the final fault (by default, all hosts lose \
      power)",
     |argument| ClientKindDispatch::<AckedDurable>::make_check(argument, HistoryLevel::Durable),

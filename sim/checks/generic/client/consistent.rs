@@ -8,7 +8,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, reject_argument};
 use crate::generic::client::history::{HistoryCheck, HistoryLevel};
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_invariant("the operations that clients print satisfy `check.consistency`", make_check);
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {

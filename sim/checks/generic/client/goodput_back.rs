@@ -24,7 +24,7 @@ use crate::common::entry::define_liveness_check;
 /// The fewest acknowledgements that give a meaningful baseline.
 const MIN_BASELINE_ACKS: u64 = 20;
 
-pub const DEFINITION: CheckDefinition = define_liveness_check(
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the second half of the recovery, acknowledgements per second reach at least the \
      percentage in parentheses of their rate before the first fault; measures goodput_calm \
      (before the fault), goodput_end (in the recovery) and goodput_ratio (goodput_end / \

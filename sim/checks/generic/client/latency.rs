@@ -28,7 +28,7 @@ use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 use crate::optional::producer::{self, ProducerEvent};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures clients: write_p50, write_p99, write_max, write_mean, read_p50, read_p99 (latency \
      from request to acknowledgement); write_q1_mean, write_q2_mean, write_q3_mean, \
      write_q4_mean (mean latency of each consecutive quarter of the acknowledged writes); \
@@ -396,6 +396,6 @@ mod tests {
         };
         check.outage.on_invoke(1);
         assert_eq!(check.metrics(9).len(), 19);
-        assert!(check.metrics(9).iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(check.metrics(9).iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 }

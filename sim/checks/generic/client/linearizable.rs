@@ -27,7 +27,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_invariant;
 use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "for each key, some sequential order of its operations respects real time and explains \
      every response",
     |argument| ClientKindDispatch::<Linearizable>::make_check(argument, HistoryLevel::Linearizable),

@@ -28,7 +28,7 @@ use crate::common::entry::define_invariant;
 use crate::common::phase::ends_load;
 use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
 
-pub const DEFINITION: CheckDefinition = define_invariant(
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no read returns an older version than one that was acknowledged, or returned by another \
      read, before it began",
     |argument| ClientKindDispatch::<ReadFresh>::make_check(argument, HistoryLevel::Linearizable),

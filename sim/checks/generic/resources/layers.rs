@@ -13,7 +13,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures bytes written per storage layer, as the maximum over all nodes: wal_written_bytes \
      (log files), snapshot_written_bytes (snapshots), disk_write_factor (both, divided by the \
      log bytes)",
@@ -79,7 +79,9 @@ mod tests {
         ];
         let values: Vec<u64> = bytes_written_metrics(&nodes).iter().map(|m| m.value).collect();
         assert_eq!(values, [4_000, 3_000, 2_500]);
-        assert!(bytes_written_metrics(&nodes).iter().all(|m| DEFINITION.about.contains(m.name)));
+        assert!(
+            bytes_written_metrics(&nodes).iter().all(|m| CHECK_DEFINITION.about.contains(m.name))
+        );
     }
 
     #[test]

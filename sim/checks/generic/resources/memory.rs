@@ -12,7 +12,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 
-pub const DEFINITION: CheckDefinition = define_metric_group(
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures memory: heap_max and heap_end (peak and final use of the largest node process), \
      gc_pause_max and gc_pause_total (garbage collection pauses), collections (full \
      collections), oom_kills (out-of-memory kills), allocated_bytes (maximum per node), \

@@ -1,4 +1,5 @@
-//! Metrics and checks of a host's memory and disk, as the simulator accounts for them. They apply to any node.
+//! Metrics and checks of a host's memory and disk, as the simulator accounts for them. They apply
+//! to any node.
 
 cfg_if! {
     if #[cfg(all())] {

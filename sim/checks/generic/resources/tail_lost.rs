@@ -9,7 +9,7 @@ use seed::registry::CheckDefinition;
 use crate::common::counter::event_counter;
 use crate::common::entry::define_coverage_check;
 
-pub const DEFINITION: CheckDefinition =
+pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a power loss discarded bytes that were not fsynced", |a| {
         event_counter::<KernelEvent>(a, is_unsynced_data_loss)
     });

@@ -1,6 +1,7 @@
 //! The one record type, used in requests, replies and the log.
 //!
-//! A request with a value is a put, and a request without one is a get. A reply carries the key's record.
+//! A request with a value is a put, and a request without one is a get. A reply carries the key's
+//! record.
 
 /// A key's value at a version. Version 0 means that there is no value.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,6 +1,6 @@
-//! One shard. A task per connection sends requests to a single writer task, which collects them for a
-//! few milliseconds, appends the puts to the log and fsyncs once. A `watch` channel announces how much
-//! of the log is durable, and a reply waits for it.
+//! One shard. A task per connection sends requests to a single writer task, which collects them for
+//! a few milliseconds, appends the puts to the log and fsyncs once. A `watch` channel announces how
+//! much of the log is durable, and a reply waits for it.
 //!
 //! Not handled: torn sectors, disk errors, and compaction of the log.
 

@@ -341,8 +341,8 @@ impl PairNode {
             (false, view, self.host.clock().now());
     }
 
-    /// Handles a `OP_REPLICATE` message on the backup. If the local log ends in a different view, the
-    /// primary's log replaces all of it.
+    /// Handles a `OP_REPLICATE` message on the backup. If the local log ends in a different view,
+    /// the primary's log replaces all of it.
     async fn handle_replicate(
         &self,
         view: u64,

@@ -5,7 +5,8 @@
 use std::fs::File;
 use std::io;
 
-/// Reads up to `len` bytes at `offset`. Returns `None` if the file system does not support `O_DIRECT`.
+/// Reads up to `len` bytes at `offset`. Returns `None` if the file system does not support
+/// `O_DIRECT`.
 #[cfg(target_os = "linux")]
 pub(super) fn read_direct(file: &File, offset: u64, len: u64) -> io::Result<Option<Vec<u8>>> {
     use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -32,7 +33,8 @@ pub(super) fn read(_: &File, _: u64, _: u64) -> io::Result<Option<Vec<u8>>> {
 
 #[cfg(target_os = "linux")]
 fn read_aligned(file: &File, offset: u64, len: usize) -> io::Result<Vec<u8>> {
-    /// The buffer's address, the offset and the length are multiples of this, Linux's largest block size.
+    /// The buffer's address, the offset and the length are multiples of this, Linux's largest block
+    /// size.
     const DIRECT_IO_ALIGNMENT: usize = 64 << 10;
 
     let mut storage = vec![0; 2 * DIRECT_IO_ALIGNMENT];

@@ -10,9 +10,9 @@
 //! keeps any partial frame. A frame's buffer grows as its bytes arrive ([`inbox`]), and a started
 //! frame must be complete within a timeout.
 //!
-//! `DeliveryMode::Datagram` also uses TCP, but the connecting side drops frames that do not fit in the
-//! window instead of waiting. Frames may be lost, but are never corrupted. The accepting side does
-//! not know the style, so it waits.
+//! `DeliveryMode::Datagram` also uses TCP, but the connecting side drops frames that do not fit in
+//! the window instead of waiting. Frames may be lost, but are never corrupted. The accepting side
+//! does not know the style, so it waits.
 //!
 //! Each listener has a connection limit ([`admission`]). Outgoing connections are counted
 //! separately, so that incoming ones cannot stop a node from reaching its peers.

@@ -36,8 +36,9 @@ static NEXT_BENCH_NUMBER: AtomicU32 = AtomicU32::new(0);
 /// Each running case holds a read lock.
 static RUNNING_CASES_LOCK: RwLock<()> = RwLock::new(());
 
-/// Waits for the running cases and holds back new ones, so that a test can spawn a process. Until it execs, the
-/// child has copies of all descriptors, which would keep a case's file locks and sockets open after their close.
+/// Waits for the running cases and holds back new ones, so that a test can spawn a process. Until
+/// it execs, the child has copies of all descriptors, which would keep a case's file locks and
+/// sockets open after their close.
 pub fn pause_cases() -> RwLockWriteGuard<'static, ()> {
     RUNNING_CASES_LOCK.write().unwrap_or_else(PoisonError::into_inner)
 }
@@ -106,8 +107,8 @@ impl RealMachineBench {
     }
 }
 
-/// The [`ConformanceEnv`] implementation. It wraps an `Arc`, because a reboot needs an owned reference to
-/// the bench.
+/// The [`ConformanceEnv`] implementation. It wraps an `Arc`, because a reboot needs an owned
+/// reference to the bench.
 pub struct BenchEnv(pub Arc<RealMachineBench>);
 
 impl ConformanceEnv for BenchEnv {

@@ -1,13 +1,14 @@
-//! Program order: edges that put one operation after another although their intervals overlap. Together with
-//! real time they form a partial order that is not an interval order, so the search has to enforce them.
-//! Each operation has at most one predecessor, which completed earlier, so the edges form a forest.
+//! Program order: edges that put one operation after another although their intervals overlap.
+//! Together with real time they form a partial order that is not an interval order, so the search
+//! has to enforce them. Each operation has at most one predecessor, which completed earlier, so the
+//! edges form a forest.
 
 use std::collections::BTreeMap;
 
 use super::SearchTask;
 
-/// Maps the position of an operation's invocation to that of its predecessor's. Positions, unlike indices,
-/// stay valid in every prefix of a history.
+/// Maps the position of an operation's invocation to that of its predecessor's. Positions, unlike
+/// indices, stay valid in every prefix of a history.
 pub(crate) type ProgramOrder = BTreeMap<i64, i64>;
 
 /// What an operation inherits from its ancestors.
@@ -19,8 +20,9 @@ struct AncestorSummary {
     latest_call: i64,
 }
 
-/// Sets `predecessor` and `has_successor` of the tasks. An ancestor that is not a required task (it is still
-/// pending in this prefix, or has no usable result) is skipped, which only relaxes the order.
+/// Sets `predecessor` and `has_successor` of the tasks. An ancestor that is not a required task (it
+/// is still pending in this prefix, or has no usable result) is skipped, which only relaxes the
+/// order.
 pub(crate) fn link_predecessors(tasks: &mut [SearchTask], order: &ProgramOrder) {
     if order.is_empty() {
         return;

@@ -1,13 +1,14 @@
-//! One event of a Jepsen history: an invocation or a completion. It is parsed from one line of JSON or EDN,
-//! and printed as one line of EDN. Both syntaxes go through the same field extraction, so an event means the
-//! same in either.
+//! One event of a Jepsen history: an invocation or a completion. It is parsed from one line of JSON
+//! or EDN, and printed as one line of EDN. Both syntaxes go through the same field extraction, so
+//! an event means the same in either.
 
 use super::edn::{EdnParser, abbreviated_edn, as_pair, collection_items, symbol_text, to_edn};
 use super::picture::escape_and_truncate;
 use super::{json, print};
 use crate::datum::Datum;
 
-/// Operations whose invocation needs a value. If a misspelt `value` were accepted, any history would pass.
+/// Operations whose invocation needs a value. If a misspelt `value` were accepted, any history
+/// would pass.
 const OPS_NEEDING_INPUT: [&str; 8] =
     ["write", "put", "cas", "add", "append", "enqueue", "send", "txn"];
 /// Operations whose `ok` completion needs a `value` field.
@@ -75,7 +76,8 @@ pub struct JepsenEvent {
     pub time_ns: Option<u64>,
     /// `:final?`: the operation belongs to the read-back at the end of a test.
     pub is_final: bool,
-    /// `:after`, on an invocation: the operation takes effect after the one invoked with this `:index`.
+    /// `:after`, on an invocation: the operation takes effect after the one invoked with this
+    /// `:index`.
     pub after_index: Option<i64>,
 }
 

@@ -1,13 +1,14 @@
-//! Jepsen events in JSON: objects one after another or in one array, with any layout. The splitter takes a
-//! line at a time and returns each object when it closes, so a file that is still being written can be read.
-//! An object becomes a sorted list of `[key value]` pairs, as an EDN map does.
+//! Jepsen events in JSON: objects one after another or in one array, with any layout. The splitter
+//! takes a line at a time and returns each object when it closes, so a file that is still being
+//! written can be read. An object becomes a sorted list of `[key value]` pairs, as an EDN map does.
 
 use serde_json::Value;
 
 use super::picture::escape_and_truncate;
 use crate::datum::Datum;
 
-/// The deepest nesting. The EDN reader has the same limit, so every event can be printed and read back.
+/// The deepest nesting. The EDN reader has the same limit, so every event can be printed and read
+/// back.
 const MAX_NESTING_DEPTH: usize = 64;
 
 /// Parses one JSON value.
@@ -63,7 +64,8 @@ impl JsonNesting {
     }
 }
 
-/// Whether a line has one of these keys outside nested objects. The line may be a fragment of an object.
+/// Whether a line has one of these keys outside nested objects. The line may be a fragment of an
+/// object.
 pub(crate) fn has_top_level_key(line: &str, keys: &[&str]) -> bool {
     let mut nesting =
         JsonNesting { brace_depth: usize::from(line.starts_with('"')), ..JsonNesting::default() };

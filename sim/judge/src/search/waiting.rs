@@ -1,6 +1,7 @@
-//! Program order in the search. A task is a candidate only once its predecessor is done. Thousands of tasks
-//! may be invoked at one instant, so scanning them all at each node would be quadratic: a task invoked with
-//! no return since its predecessor's invocation stays out of the list, and takes the predecessor's place.
+//! Program order in the search. A task is a candidate only once its predecessor is done. Thousands
+//! of tasks may be invoked at one instant, so scanning them all at each node would be quadratic: a
+//! task invoked with no return since its predecessor's invocation stays out of the list, and takes
+//! the predecessor's place.
 
 use super::{LinearizationSearch, SENTINEL_ENTRY};
 

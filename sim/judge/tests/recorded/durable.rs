@@ -5,8 +5,8 @@ use judge::recorded::{Consistency, Report};
 
 use super::shorthand::{judge_text, options_at_level};
 
-/// Judges sequential operations, written as `f input -> output; ..`. A leading `!` marks one as final, and
-/// `?` or `-` ends it with `info` or `fail`. The nth operation has the index n, from 0.
+/// Judges sequential operations, written as `f input -> output; ..`. A leading `!` marks one as
+/// final, and `?` or `-` ends it with `info` or `fail`. The nth operation has the index n, from 0.
 fn judge_shorthand(short: &str) -> Report {
     let mut text = String::new();
     for (i, op) in short.split("; ").enumerate() {

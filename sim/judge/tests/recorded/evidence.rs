@@ -1,4 +1,5 @@
-//! Histories that must not pass: nothing succeeded, no model fits, or an anomaly is easy to overlook.
+//! Histories that must not pass: nothing succeeded, no model fits, or an anomaly is easy to
+//! overlook.
 
 use judge::recorded::{Consistency, Line, line};
 

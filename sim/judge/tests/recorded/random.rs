@@ -11,8 +11,8 @@ pub type ObjectState = BTreeMap<u64, Vec<u64>>;
 #[derive(Clone)]
 pub struct OpRequest(pub &'static str, pub String, pub Vec<u64>);
 
-/// A sequential specification. `generate_request` creates a request from a unique number. `apply_request` returns
-/// the response, or `None` if the operation fails.
+/// A sequential specification. `generate_request` creates a request from a unique number.
+/// `apply_request` returns the response, or `None` if the operation fails.
 #[derive(Clone, Copy)]
 pub struct SequentialSpec {
     pub generate_request: fn(&mut Lcg, u64) -> OpRequest,

@@ -13,7 +13,8 @@ pub enum HistoryCheckEvent<'a> {
     /// The verdict on any other history, with its id: the file name, or the JSON value given in its
     /// line.
     RecordedVerdict(&'a Value, &'a Report),
-    /// A JSONL line that could not be read: its position and the reason. The other lines are still checked.
+    /// A JSONL line that could not be read: its position and the reason. The other lines are still
+    /// checked.
     BadLine(&'a str),
 }
 

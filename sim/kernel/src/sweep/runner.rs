@@ -108,7 +108,8 @@ impl<'a> SeedRunner<'a> {
         SeedRunner { session, loaded_spec, schedule, deadline, peak_usage: Mutex::default() }
     }
 
-    /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all workers.
+    /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all
+    /// workers.
     pub fn run(
         &self,
         workers: &WorkerConfig,

@@ -434,8 +434,8 @@ impl SweepTally {
         u128::from(self.unknown_seeds.count) * 1_000_000 > limit * u128::from(self.seed_count)
     }
 
-    /// Returns whether the `low_activity_seeds` seeds exceed the tolerance. The limit is rounded up, so
-    /// that one seed does not fail a small sweep, but at least one seed must test something.
+    /// Returns whether the `low_activity_seeds` seeds exceed the tolerance. The limit is rounded
+    /// up, so that one seed does not fail a small sweep, but at least one seed must test something.
     pub fn too_many_vacuous(&self) -> bool {
         let vacuous = self.low_activity_seeds.count;
         let limit = u128::from(self.tolerance.vacuous_ratio_max.0) * u128::from(self.seed_count);

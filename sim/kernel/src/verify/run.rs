@@ -2,8 +2,8 @@
 //! also have the same hash-order canary. Runs that differ are repeated to record the entries around
 //! the first difference.
 //!
-//! Not detected: nondeterminism without an effect, such as a clock that is read and not used. The lints in
-//! `nodes/clippy.toml` cover that.
+//! Not detected: nondeterminism without an effect, such as a clock that is read and not used. The
+//! lints in `nodes/clippy.toml` cover that.
 
 use std::ops::Range;
 use std::sync::Arc;

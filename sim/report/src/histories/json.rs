@@ -1,4 +1,5 @@
-//! The verdict on a history as JSON. The ids of histories and operations are whatever JSON the input has.
+//! The verdict on a history as JSON. The ids of histories and operations are whatever JSON the
+//! input has.
 
 use judge::kafka;
 use kernel::histories::HistoryCheckEvent;

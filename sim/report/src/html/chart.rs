@@ -12,8 +12,8 @@ use crate::chart::axis::Axis;
 use crate::chart::heat::{HeatMap, HeatMapPanel, HeatMapTile, TileHighlight};
 use crate::chart::scatter::{PlotPoint, ScatterPlot, axis_label, tick_label};
 
-/// The SVG view box. `PLOT_X_EDGES` (left, right) and `PLOT_Y_EDGES` (bottom, top) are the edges of the plot
-/// area in it.
+/// The SVG view box. `PLOT_X_EDGES` (left, right) and `PLOT_Y_EDGES` (bottom, top) are the edges of
+/// the plot area in it.
 const VIEW_BOX: &str = "0 0 860 400";
 const PLOT_X_EDGES: [f64; 2] = [70.0, 830.0];
 const PLOT_Y_EDGES: [f64; 2] = [350.0, 34.0];

@@ -1,6 +1,6 @@
 //! HTML fragments. Run-time text can become [`Html`] only by being escaped. Tables sort when a
-//! heading is clicked, using the sort key of [`sortable_number`] where there is one. Commands get a copy
-//! button.
+//! heading is clicked, using the sort key of [`sortable_number`] where there is one. Commands get a
+//! copy button.
 
 use std::fmt::Write;
 

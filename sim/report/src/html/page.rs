@@ -8,8 +8,9 @@ use super::markup::{Html, escaped_text};
 
 const BASE_CSS: &str = include_str!("sheet.css");
 const BASE_JS: &str = include_str!("sheet.js");
-const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
-                      img-src data:; base-uri 'none'; form-action 'none'";
+const CONTENT_SECURITY_POLICY: &str = "\
+    default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; img-src data:; \
+    base-uri 'none'; form-action 'none'";
 
 /// The severity of a verdict, which determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

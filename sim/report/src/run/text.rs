@@ -331,7 +331,8 @@ impl<'a> RunReport<'a> {
         }
     }
 
-    /// Renders the metrics that the scenario lists and, if all were requested, the other nonzero ones.
+    /// Renders the metrics that the scenario lists and, if all were requested, the other nonzero
+    /// ones.
     fn render_metrics_table(&self) -> Option<String> {
         let o = self.outcome;
         let listed = listed_metrics(self.scenario);

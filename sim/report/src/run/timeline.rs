@@ -19,11 +19,11 @@ use crate::text::{format_timestamp, humanise_units};
 
 /// The maximum number of lines in a timeline.
 pub const TIMELINE_LINES_MAX: usize = 20;
-/// How many of the `TIMELINE_LINES_MAX` lines are reserved for earlier events of the violating host, however
-/// old.
+/// How many of the `TIMELINE_LINES_MAX` lines are reserved for earlier events of the violating
+/// host, however old.
 const VIOLATING_HOST_LINES_MAX: usize = 8;
-/// How many of the `TIMELINE_LINES_MAX` lines precede the election, or the fault, on which a timeline
-/// centres.
+/// How many of the `TIMELINE_LINES_MAX` lines precede the election, or the fault, on which a
+/// timeline centres.
 const LINES_BEFORE_ELECTION: usize = 9;
 const LINES_BEFORE_FAULT: usize = 5;
 /// With more nodes than this, each node's state column is one character wide.

@@ -1,7 +1,7 @@
 //! A sweep's failures for CI jobs: JUnit XML, Markdown, a list of failed seeds, and, if GitHub's
 //! environment variables are set, annotations and a step summary. All formats group failures by
-//! [`FailureKindKey`]. A kind that is in the file of known failures is labelled as seen before, and with
-//! `--new-only` does not fail the sweep.
+//! [`FailureKindKey`]. A kind that is in the file of known failures is labelled as seen before, and
+//! with `--new-only` does not fail the sweep.
 //!
 //! Files are rewritten after each scenario, so an interrupted sweep of several scenarios leaves its
 //! results so far. Metrics are only in the JSON output.

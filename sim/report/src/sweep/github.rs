@@ -1,4 +1,5 @@
-//! Findings as GitHub's workflow commands. Line breaks are escaped, because one would start another command.
+//! Findings as GitHub's workflow commands. Line breaks are escaped, because one would start another
+//! command.
 
 use super::suite::{FAILURE_KINDS_MAX, FailureGroup, SweepSuite};
 

@@ -105,8 +105,8 @@ impl<'a> BugSearch<'a> {
         BugSearchHandle(self.partial_results.clone())
     }
 
-    /// Searches until all ranges are finished, the budget is spent or `interrupted` returns true. Finished ranges are
-    /// kept, even if an error ends the search.
+    /// Searches until all ranges are finished, the budget is spent or `interrupted` returns true.
+    /// Finished ranges are kept, even if an error ends the search.
     pub fn run(&self, interrupted: ShouldStopFn<'_>) -> Result<(), Error> {
         let BugSearch { session, config, targets, seeds_per_range, partial_results } = self;
         let deadline =

@@ -20,7 +20,8 @@ pub struct IncidentQuery {
     /// The name of one incident or of its fix, or keywords to search for. If empty, all incidents
     /// are selected.
     pub keywords: Vec<String>,
-    /// A file of the user's own metrics. Only incidents with a matching symptom are listed, best match first.
+    /// A file of the user's own metrics. Only incidents with a matching symptom are listed, best
+    /// match first.
     pub user_metrics_file: Option<PathBuf>,
     /// Whether to run each listed incident with and without its fix.
     pub should_run: bool,
@@ -103,8 +104,8 @@ pub fn find_incidents(session: &Session, query: &IncidentQuery) -> Result<Incide
     Ok(IncidentMatches { entries, matched_by_name: false })
 }
 
-/// Keeps the entries with a symptom that the metrics in `path` confirm. Those with the fewest contradicted
-/// symptoms come first, then those with the most confirmed ones.
+/// Keeps the entries with a symptom that the metrics in `path` confirm. Those with the fewest
+/// contradicted symptoms come first, then those with the most confirmed ones.
 fn rank_by_similarity(
     session: &Session,
     path: &Path,

@@ -189,7 +189,8 @@ impl ClaimSelection<'_> {
         Ok(Some(ClaimScores { runs_by_scenario, rows, exit_code }))
     }
 
-    /// Returns the runs for `order` if `reusable_runs` already has all of them for the scenario `name`.
+    /// Returns the runs for `order` if `reusable_runs` already has all of them for the scenario
+    /// `name`.
     fn find_reusable_runs(&self, name: &str, order: &BatchEntry) -> Option<ScenarioRuns> {
         self.reusable_runs
             .get(name)

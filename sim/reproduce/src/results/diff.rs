@@ -6,8 +6,8 @@ use similar::algorithms::{Capture, Replace, myers};
 /// The number of unchanged lines to show on each side of a change.
 const DIFF_CONTEXT_LINES: usize = 2;
 
-/// Marks the lines only in `before` with `-`, and those only in `after` with `+`. Returns `None` if the texts are
-/// equal.
+/// Marks the lines only in `before` with `-`, and those only in `after` with `+`. Returns `None` if
+/// the texts are equal.
 pub(super) fn diff_lines(before: &str, after: &str) -> Option<String> {
     if before == after {
         return None;

@@ -43,8 +43,8 @@ pub(super) enum TableRegenerationPolicy {
     Generate,
 }
 
-/// Generates the page of the report `name`, whose current text is `committed`. Seeds in `finished` are not run
-/// again. Returns `None` if interrupted.
+/// Generates the page of the report `name`, whose current text is `committed`. Seeds in `finished`
+/// are not run again. Returns `None` if interrupted.
 pub(super) fn generate_report_page(
     session: &Session,
     name: &str,

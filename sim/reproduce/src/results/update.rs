@@ -42,8 +42,8 @@ pub struct UpdateResultsTotals {
     pub failing_scenarios: usize,
 }
 
-/// Writes or checks the selected pages, and passes each change to `observer` as soon as it is known. Returns
-/// `None` if interrupted.
+/// Writes or checks the selected pages, and passes each change to `observer` as soon as it is
+/// known. Returns `None` if interrupted.
 pub fn update_results(
     session: &Session,
     config: &UpdateResultsConfig,
@@ -127,8 +127,8 @@ fn scenario_page_file_name(scenario: &Scenario) -> String {
     format!("{}.txt", scenario.name)
 }
 
-/// Generates the pages of scenarios in parallel, and adds their runs to `all_runs`. Returns how many scenarios
-/// failed, or `None` if interrupted.
+/// Generates the pages of scenarios in parallel, and adds their runs to `all_runs`. Returns how
+/// many scenarios failed, or `None` if interrupted.
 fn update_scenario_pages(
     session: &Session,
     scenarios: &[&Arc<Scenario>],

@@ -162,8 +162,8 @@ impl Engine {
     }
 }
 
-/// The step numbers that key a fault's random streams. Follow-up actions use `RNG_STEP_FAULT_FOLLOW_UP` plus
-/// their own number.
+/// The step numbers that key a fault's random streams. Follow-up actions use
+/// `RNG_STEP_FAULT_FOLLOW_UP` plus their own number.
 const RNG_STEP_FAULT_BEGIN: u64 = 0;
 const RNG_STEP_FAULT_END: u64 = 1;
 const RNG_STEP_FAULT_FOLLOW_UP: u64 = 2;

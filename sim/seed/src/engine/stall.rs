@@ -32,7 +32,8 @@ impl SuspectedDeadlock {
         }
     }
 
-    /// Records the deadlock. Returns the class of the run's failure, which is that of an earlier one if any.
+    /// Records the deadlock. Returns the class of the run's failure, which is that of an earlier
+    /// one if any.
     pub(crate) fn confirm_as_deadlock(self, history: &mut History) -> FailureClass {
         history.violations.insert(self.violation_index, self.violation);
         self.earlier_failure_class.unwrap_or(FailureClass::Deadlock)

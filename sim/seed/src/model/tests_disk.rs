@@ -1,6 +1,6 @@
 //! Property tests of disk costs and page cache accounting. After any sequence of writes, fsyncs and
-//! write-backs, the cache matches a naive model with three numbers per file, and `next_writeback_time`
-//! returns the first time at which `file_due_for_writeback` returns a file.
+//! write-backs, the cache matches a naive model with three numbers per file, and
+//! `next_writeback_time` returns the first time at which `file_due_for_writeback` returns a file.
 
 use std::collections::BTreeMap;
 

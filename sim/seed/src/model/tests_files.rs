@@ -1,7 +1,7 @@
 //! Compares the file system with a naive model, which stores each file as a byte vector and a list
-//! of the changes since the last fsync. `FilesModelHarness` applies the same operations to both, including
-//! power losses, and compares all observable state after each one. The bytes that `durable_len`
-//! reports must survive every power loss.
+//! of the changes since the last fsync. `FilesModelHarness` applies the same operations to both,
+//! including power losses, and compares all observable state after each one. The bytes that
+//! `durable_len` reports must survive every power loss.
 
 use std::collections::BTreeMap;
 

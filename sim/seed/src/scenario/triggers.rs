@@ -6,7 +6,8 @@ use crate::doc::SettingsReader;
 use crate::plan::WhenSpec;
 use crate::registry::{Registry, simulator_event_names};
 
-/// Reports a problem if fault number `index` waits for an event that nothing in the scenario records.
+/// Reports a problem if fault number `index` waits for an event that nothing in the scenario
+/// records.
 pub(super) fn validate_trigger_event(
     r: &mut SettingsReader<'_>,
     registry: &Registry,

@@ -44,7 +44,8 @@ pub(crate) enum NetworkEvent {
     ConnectTimeout(Ticket),
     /// A connection request arrives, or is retransmitted.
     Syn(Syn),
-    /// The SYN-ACK for a connection request arrives, or is retransmitted if `retransmissions` is not 0.
+    /// The SYN-ACK for a connection request arrives, or is retransmitted if `retransmissions` is
+    /// not 0.
     SynAck {
         connect_ticket: Ticket,
         endpoint: usize,

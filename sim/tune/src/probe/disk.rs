@@ -23,8 +23,8 @@ use report::terminal::print_stderr;
 
 /// The prefix of a scratch directory's name. The pid follows.
 const SCRATCH_DIR_PREFIX: &str = ".wavetank-measures-";
-/// The bandwidth test writes `WRITE_BLOCK_BYTES` bytes at a time, and fsyncs after every `BLOCKS_PER_FSYNC`
-/// blocks.
+/// The bandwidth test writes `WRITE_BLOCK_BYTES` bytes at a time, and fsyncs after every
+/// `BLOCKS_PER_FSYNC` blocks.
 const WRITE_BLOCK_BYTES: u64 = 1 << 20;
 const BLOCKS_PER_FSYNC: u64 = 16;
 /// The `f_type` of tmpfs and ramfs; see statfs(2).
@@ -92,7 +92,8 @@ fn scratch_path(dir: &Path) -> PathBuf {
     dir.join(format!("{SCRATCH_DIR_PREFIX}{}", std::process::id()))
 }
 
-/// Removes this process's scratch directory from `dir` if a measurement does not stop in time after a signal.
+/// Removes this process's scratch directory from `dir` if a measurement does not stop in time after
+/// a signal.
 pub fn remove_scratch_on_signal(interrupt: &InterruptHandler, dir: &Path) {
     let path = scratch_path(dir);
     interrupt.set_fallback(move || {

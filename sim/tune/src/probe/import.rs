@@ -23,8 +23,9 @@ use kernel::error::Error;
 const INPUT_BYTES_MAX: u64 = 64_000_000;
 /// The longest plausible fsync or round trip: one hour.
 const LATENCY_NS_MAX: f64 = 3.6e12;
-const FIO_COMMAND: &str = "fio --name=log --directory=DIR --rw=write --bs=2300 --size=22m --fdatasync=1 \
-                   --output-format=json";
+const FIO_COMMAND: &str = "\
+    fio --name=log --directory=DIR --rw=write --bs=2300 --size=22m --fdatasync=1 \
+    --output-format=json";
 
 /// Sets the profile's fsync latency from a file of fio output. Returns the constant's origin, which
 /// includes the number of samples.

@@ -1,7 +1,7 @@
 //! JoinGroup: a first join, a rejoin for the next generation, or a static member returning after a
 //! restart. A new dynamic member is first issued an id and must join again with it, so that a lost
-//! response leaves no orphaned member. `ConsumerGroup::try_complete_join` decides when the generation
-//! starts.
+//! response leaves no orphaned member. `ConsumerGroup::try_complete_join` decides when the
+//! generation starts.
 
 use std::time::Duration;
 

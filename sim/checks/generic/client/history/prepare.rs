@@ -20,7 +20,8 @@ use super::record::{ClientHistory, HistoryPosition, RecordedOperation};
 pub(super) struct PreparedHistory {
     /// The operations to check, followed by the synthetic writes that excuse unreported values.
     pub operations: Vec<RecordedOperation>,
-    /// The events in order, each with the index of its operation. An event's `:index` is its position.
+    /// The events in order, each with the index of its operation. An event's `:index` is its
+    /// position.
     pub events: Vec<(usize, JepsenEvent)>,
     /// The number of synthetic writes at the end of `operations`.
     pub synthetic_write_count: usize,
@@ -206,8 +207,9 @@ impl ClientHistory {
         }
         events.sort_unstable();
         let processes = assign_process_numbers(operations);
-        // The `:index` of the latest acknowledged operation of each chain. A chain's operations are all
-        // invoked at the start of their run, and the sort keeps them in the order in which they were printed.
+        // The `:index` of the latest acknowledged operation of each chain. A chain's operations are
+        // all invoked at the start of their run, and the sort keeps them in the order in which they
+        // were printed.
         let mut chain_ends = BTreeMap::new();
         let mut entries = Vec::with_capacity(events.len());
         for (position, (instant, is_completion, index)) in (0..).zip(events) {

@@ -26,7 +26,8 @@ use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory}
 struct TxnAppend<'a> {
     txn_index: usize,
     value: &'a Datum,
-    /// The same transaction's previous append to the key. `is_last_in_txn` marks its final append to the key.
+    /// The same transaction's previous append to the key. `is_last_in_txn` marks its final append
+    /// to the key.
     previous_append: Option<&'a Datum>,
     is_last_in_txn: bool,
 }

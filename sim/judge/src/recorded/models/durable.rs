@@ -58,8 +58,8 @@ pub(super) fn check_durability(
 }
 
 impl DurabilityChecker<'_> {
-    /// Records whether a final read covers a write. Only acknowledged writes have a fate, and a final write
-    /// need not be read back.
+    /// Records whether a final read covers a write. Only acknowledged writes have a fate, and a
+    /// final write need not be read back.
     fn record_coverage(&mut self, write: usize, covered: bool) {
         if covered {
             self.record_write_status(write, WriteStatus::ReadBack);
@@ -76,7 +76,8 @@ impl DurabilityChecker<'_> {
         }
     }
 
-    /// Marks the `lost` writes, and returns a finding that blames `read` and shows the last of them.
+    /// Marks the `lost` writes, and returns a finding that blames `read` and shows the last of
+    /// them.
     fn lost_writes_finding(
         &mut self,
         read: usize,
@@ -147,7 +148,8 @@ impl DurabilityChecker<'_> {
         if deficit == 0 {
             return;
         }
-        // A sum does not say which adds are missing. The latest ones that explain the deficit are blamed.
+        // A sum does not say which adds are missing. The latest ones that explain the deficit are
+        // blamed.
         let sign = deficit.signum();
         let mut lost = Vec::new();
         for (add, amount) in required.into_iter().rev() {

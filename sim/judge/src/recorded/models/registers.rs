@@ -1,5 +1,5 @@
-//! Checks registers, keys, logs and locks, each as a `Subhistory` for the linearizability search. A lock
-//! is a compare-and-set register that is either free or held. As in Knossos, any process may
+//! Checks registers, keys, logs and locks, each as a `Subhistory` for the linearizability search. A
+//! lock is a compare-and-set register that is either free or held. As in Knossos, any process may
 //! release it.
 //!
 //! Options select between two conventions. A failed compare-and-set is either ignored or means that

@@ -181,7 +181,8 @@ pub(super) fn report_cycles<'a>(
     if found.is_empty() && !timed.is_empty() {
         edges.extend(timed);
         found = find_forbidden_cycles(nodes, &edges, level_to_check(case));
-        // A stale read orders two writes both ways. The cycle through the reader explains it better.
+        // A stale read orders two writes both ways. The cycle through the reader explains it
+        // better.
         if found.len() > 1 {
             found.retain(|(anomaly, _)| !anomaly.starts_with("G0"));
         }

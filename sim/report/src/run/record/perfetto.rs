@@ -48,7 +48,8 @@ fn describe_task_cause(actor: Actor) -> String {
     }
 }
 
-/// A trace event. Events are serialized directly, for speed, so the fields are declared in alphabetical order.
+/// A trace event. Events are serialized directly, for speed, so the fields are declared in
+/// alphabetical order.
 #[derive(Default, Serialize)]
 struct PerfettoEvent<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +70,8 @@ struct PerfettoEvent<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     id2: Option<AsyncSliceId>,
     name: &'a str,
-    /// The phase: `X` for a complete slice, `b` and `e` for the ends of an overlapping one, `M` for metadata.
+    /// The phase: `X` for a complete slice, `b` and `e` for the ends of an overlapping one, `M` for
+    /// metadata.
     ph: &'a str,
     pid: usize,
     #[serde(skip_serializing_if = "Option::is_none")]

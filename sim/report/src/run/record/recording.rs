@@ -110,8 +110,8 @@ pub struct RunRecording {
     timeline_rows: RetentionBuffer<RecordedRow>,
     operation_rows: RetentionBuffer<RecordedRow>,
     detail_rows: RetentionBuffer<RecordedRow>,
-    /// The sequence numbers in `detail_rows` of messages that are neither read nor lost yet, by message
-    /// id.
+    /// The sequence numbers in `detail_rows` of messages that are neither read nor lost yet, by
+    /// message id.
     in_flight_messages: BTreeMap<u64, u64>,
     /// Whether there has been a leader since the last marked election.
     had_leader_since_mark: bool,

@@ -1,8 +1,8 @@
-//! Detects madsim tasks that never stop running, such as a loop around `yield_now`. Each of their polls
-//! advances the clock by only 50 to 100 ns, so a run with one would take hours.
+//! Detects madsim tasks that never stop running, such as a loop around `yield_now`. Each of their
+//! polls advances the clock by only 50 to 100 ns, so a run with one would take hours.
 //!
-//! madsim does not count polls, but a timer can tell whether madsim was idle. When madsim jumps to a
-//! timer, it fires the timer first and sets the clock afterwards. When it is busy, the clock has
+//! madsim does not count polls, but a timer can tell whether madsim was idle. When madsim jumps to
+//! a timer, it fires the timer first and sets the clock afterwards. When it is busy, the clock has
 //! already passed the deadline.
 
 use std::sync::Arc;

@@ -140,7 +140,8 @@ impl Inode {
                 stored[(offset - at) as usize..][..part.len()].copy_from_slice(&part);
             }
         }
-        // Bytes that the failed write would not have changed are durable, and the reader now knows it.
+        // Bytes that the failed write would not have changed are durable, and the reader now knows
+        // it.
         let equal = stored.iter().zip(&cached).take_while(|(a, b)| a == b).count();
         self.latent_damage.clear_failed_fsync_ranges(at, at + equal as u64);
         stored.into()

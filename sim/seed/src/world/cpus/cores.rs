@@ -56,7 +56,8 @@ impl Cores {
         &mut self.machines[machine].run_queue
     }
 
-    /// Completes the work that the host's cores have finished by now, and schedules their next event.
+    /// Completes the work that the host's cores have finished by now, and schedules their next
+    /// event.
     pub fn advance(&mut self, scheduler: &mut Scheduler, host: usize) {
         let now = scheduler.now();
         let index = self.machine_of(host);

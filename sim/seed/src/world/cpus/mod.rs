@@ -1,8 +1,8 @@
 //! CPUs: the threads and cores of all hosts, which decide when a woken task may be polled.
 //!
 //! A task may be polled while its process is not stopped and no other task holds its thread.
-//! `Thread::run_job` holds the thread from its submission until its job has run, and meanwhile competes
-//! for the cores in quanta. `Thread::block_on` holds the thread without a core.
+//! `Thread::run_job` holds the thread from its submission until its job has run, and meanwhile
+//! competes for the cores in quanta. `Thread::block_on` holds the thread without a core.
 //!
 //! A fault can stall one thread, or steal a fraction of the quanta. The random choice to steal a
 //! quantum is keyed by the plan entry, the host, the thread's name and the quantum's number. A task

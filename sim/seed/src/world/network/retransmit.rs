@@ -87,7 +87,8 @@ impl Network {
         }
     }
 
-    /// Breaks the connection if its window is full and the peer has read nothing for the user timeout.
+    /// Breaks the connection if its window is full and the peer has read nothing for the user
+    /// timeout.
     pub(super) fn on_window_probe(&mut self, env: &mut Env, end: usize) {
         let e = &mut self.endpoints[end];
         e.probing_window = false;

@@ -189,7 +189,8 @@ impl Disk {
         self.files.read_at(file, offset, len)
     }
 
-    /// Finishes a read that the device has served. Unless it is `direct`, the file is cached afterwards.
+    /// Finishes a read that the device has served. Unless it is `direct`, the file is cached
+    /// afterwards.
     pub(super) fn read_from_device(
         &mut self,
         file: FileNo,
